@@ -19,8 +19,11 @@ const PROHIBITED: [u8; 3] = [9, 10, 13];
 /// How long an address is reported as rejected after a firewall has prohibited a connection to it.
 const REJECTION_LIFETIME: Duration = Duration::from_secs(2);
 
-/// Opens the TCP connections of this member. Linux sends one rejection per second to each machine, so a
-/// probe must also count those that other connections get.
+/// Opens all TCP connections of this member, and remembers their rejections for the probes that
+/// test whether a machine is alive.
+///
+/// Linux sends only one rejection per second to each machine. If the firewall of m2 has just
+/// rejected another connection from this machine, a probe of m2 gets no answer, as if m2 were dead.
 #[derive(Debug, Default)]
 pub(super) struct Dialer {
     rejections: Mutex<BTreeMap<SocketAddr, Instant>>,

@@ -1,8 +1,9 @@
 //! Notices a dead machine before its lease expires.
 //!
 //! The store's leader suspects a member that has fallen silent. It [probes](super::probe) the
-//! machine, and asks other members to do the same. If all probes fail, the leader ends the
-//! machine's lease. Otherwise the lease lasts its full time.
+//! machine, and asks other members to do the same. It ends the machine's lease if its own probe
+//! and at least one other have failed, and none has succeeded. Otherwise the lease lasts its full
+//! time.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -41,8 +42,8 @@ pub async fn detect_failures(handle: ClusterHandle, registry: Registry) -> Infal
     }
 }
 
-/// Probes the silent machine until it has lost its lease. Its lease may last for minutes if it answers,
-/// because its fleetd restarts.
+/// Probes the silent machine until it is no longer a suspect. One probe is not enough: a machine
+/// whose fleetd restarts answers and may keep its lease for minutes, and it may die in that time.
 async fn watch_suspect(handle: &ClusterHandle, registry: &Registry, silent: &[String]) {
     while let Some((suspect, cluster)) = find_suspect(registry, silent).await {
         if is_unreachable(handle, &suspect, &cluster).await {
@@ -63,6 +64,7 @@ async fn find_suspect(registry: &Registry, silent: &[String]) -> Option<(Machine
 }
 
 async fn is_unreachable(handle: &ClusterHandle, suspect: &MachineId, cluster: &Cluster) -> bool {
+    // the list begins with this machine
     let witnesses = handle.witnesses(suspect, cluster);
     let mut probes = Vec::new();
     for witness in witnesses.iter().take(1 + WITNESSES) {

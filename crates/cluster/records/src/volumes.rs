@@ -117,13 +117,23 @@ impl VolumeWatch {
 
     /// Waits for changes and applies all that have arrived. Cancel safe.
     pub async fn changed(&mut self) {
-        let mut next = tokio::select! {
-            update = self.volumes.next() => Some(update),
-            update = self.inventory.next() => {
-                if update.is_complete { self.cluster.volumes.inventories = Default::default(); }
-                return self.apply(&update);
-            }
-        };
+        tokio::select! {
+            update = self.volumes.next() => self.update_volumes(update),
+            update = self.inventory.next() => self.update_inventory(&update),
+        }
+    }
+
+    fn update_inventory(&mut self, update: &RangeUpdate) {
+        if update.is_complete {
+            self.cluster.volumes.inventories = Default::default();
+        }
+        self.apply(update);
+    }
+
+    /// Applies `first` and the updates that are queued behind it. A complete update replaces all
+    /// records.
+    fn update_volumes(&mut self, first: RangeUpdate) {
+        let mut next = Some(first);
         while let Some(update) = next {
             if update.is_complete {
                 self.cluster.volumes.all = Default::default();
@@ -167,8 +177,9 @@ impl Membership {
     }
 
     /// Like [`put_volume`](Self::put_volume), but only while the previous `holder` is not
-    /// registered. If that machine registers again and the record still names it, no delayed
-    /// takeover can succeed.
+    /// registered. Suppose that m2 takes over from the lost m1, and the request is delayed. m1
+    /// registers again, reads that it is still the holder, and uses the volume. The record is
+    /// unchanged, so only this condition refuses the request of m2.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
@@ -226,6 +237,8 @@ impl Membership {
             .await
     }
 
+    /// Writes a record and its event. Returns false if a condition fails or the membership has
+    /// ended.
     async fn write_as_member(
         &self,
         operation: &'static str,

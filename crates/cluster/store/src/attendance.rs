@@ -94,6 +94,26 @@ async fn renew(node: &Node, request: LeaseRequest) -> Result<LeaseResponse, Prop
     Ok(LeaseResponse { id, seconds })
 }
 
+/// Caches the list of silent clients, so that the leader does not list all members at each check.
+struct SilentClients {
+    /// The sorted names of the clients that were heard. The cache is valid while they are the same.
+    heard: Vec<String>,
+    /// The members that were not heard, and have no copy.
+    names: Vec<String>,
+}
+
+impl SilentClients {
+    fn find(cluster: &ClusterOptions, copies: &members::Members, heard: Vec<String>) -> Self {
+        let names = (cluster.others)()
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(|name| heard.binary_search(name).is_err())
+            .filter(|name| copies.values().all(|copy| copy.name != *name))
+            .collect();
+        SilentClients { heard, names }
+    }
+}
+
 /// While this member leads, reports the silent members and keeps the right number of copies. The
 /// copies stay as they are while `is_replacing` says that the records are about to be replaced.
 pub(crate) async fn look_after_members(
@@ -105,32 +125,29 @@ pub(crate) async fn look_after_members(
     let mut leadership = node.leadership.subscribe();
     let mut members = node.members.subscribe();
     let mut silent_copies = node.silent_members.subscribe();
-    // A cache of two lists: the clients that were heard at the previous check, and the members that
-    // neither were heard nor have a copy. It is rebuilt when the heard clients, the copies or the
-    // leadership change.
-    let mut missing: Option<(Vec<String>, Vec<String>)> = None;
-    let (mut copies, mut copies_changed) = (Arc::default(), Instant::now());
+    let mut silent_clients: Option<SilentClients> = None;
+    let mut copies = Arc::default();
+    let mut copies_changed_at = Instant::now();
     loop {
         let leads = leadership.borrow_and_update().leads;
         let latest = Arc::clone(&members.borrow_and_update());
         if !Arc::ptr_eq(&latest, &copies) {
-            (copies, copies_changed, missing) = (latest, Instant::now(), None);
+            copies = latest;
+            copies_changed_at = Instant::now();
+            silent_clients = None;
         }
         let mut silent = silent_copies.borrow_and_update().clone();
-        let mut may_change = false;
+        // without clients or surplus copies there is nothing to check until a client arrives
+        let mut needs_checks = false;
         if leads {
             let (heard, volunteers) = node.clients.heard();
-            missing.take_if(|(earlier, _)| *earlier != heard);
-            let (_, silent_clients) = missing.get_or_insert_with(|| {
-                let others = (cluster.others)().into_iter().map(|(name, _)| name);
-                let others = others.filter(|name| heard.binary_search(name).is_err());
-                let others = others.filter(|name| copies.values().all(|copy| copy.name != *name));
-                (heard.clone(), others.collect())
-            });
-            silent.extend_from_slice(silent_clients);
-            may_change = !node.clients.is_empty() || copies.len() > node.wanted_copies();
-            if may_change && !is_replacing.load(Ordering::Relaxed) {
-                let may_be_new = copies_changed.elapsed() < FIRST_ANSWER;
+            silent_clients.take_if(|cached| cached.heard != heard);
+            let cached =
+                silent_clients.get_or_insert_with(|| SilentClients::find(cluster, &copies, heard));
+            silent.extend_from_slice(&cached.names);
+            needs_checks = !node.clients.is_empty() || copies.len() > node.wanted_copies();
+            if needs_checks && !is_replacing.load(Ordering::Relaxed) {
+                let may_be_new = copies_changed_at.elapsed() < FIRST_ANSWER;
                 node.change_copies(&volunteers, may_be_new);
             }
         }
@@ -139,11 +156,11 @@ pub(crate) async fn look_after_members(
         }
         // these fail only if the node is dropped
         tokio::select! {
-            _ = leadership.changed() => missing = None,
+            _ = leadership.changed() => silent_clients = None,
             _ = members.changed() => {}
             _ = silent_copies.changed() => {}
-            () = node.clients.arrived.notified(), if leads && !may_change => {}
-            () = sleep(CHECK_INTERVAL), if may_change => {}
+            () = node.clients.arrived.notified(), if leads && !needs_checks => {}
+            () = sleep(CHECK_INTERVAL), if needs_checks => {}
         }
     }
 }

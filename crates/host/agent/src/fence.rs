@@ -114,8 +114,10 @@ impl Fence {
 
     /// Whether the guard is stopping a fenced unit, or the unit is down and cannot start.
     pub(crate) fn is_barred(&self, name: &UnitName, may_be_up: bool) -> bool {
-        self.guard.is_revoked(&Resource::Unit(name.clone()))
-            || !(may_be_up || self.files.has_token(name))
+        if self.guard.is_revoked(&Resource::Unit(name.clone())) {
+            return true;
+        }
+        !may_be_up && !self.files.has_token(name)
     }
 
     /// Whether a unit that is down was stopped by the guard, because the lease was not renewed. The

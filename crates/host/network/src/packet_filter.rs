@@ -38,8 +38,8 @@ pub(crate) struct PacketFilter {
 }
 
 impl PacketFilter {
-    /// Loads the filter, and returns the ports from which it was made. What cannot be found out stays
-    /// closed.
+    /// Loads the filter, and returns the ports from which it was made. If the scan for listeners
+    /// fails, the filter is still loaded, and opens no port for the listeners that are unknown.
     pub(crate) async fn reconcile(
         &mut self,
         files: NetworkFiles,
@@ -59,14 +59,7 @@ impl PacketFilter {
             && own_services::is_installed(FRONT);
         self.needs_listeners = mesh.network.closed || may_close_front;
         let scanned = if self.needs_listeners {
-            // a network that is not closed also works on a kernel that cannot tell the owners
-            self.scan().await.or_else(|error| {
-                if mesh.network.closed {
-                    Err(error)
-                } else {
-                    Ok(())
-                }
-            })
+            self.scan().await
         } else {
             self.listeners = Listeners::default();
             Ok(())
@@ -80,7 +73,11 @@ impl PacketFilter {
         self.tables
             .ensure(filter(mesh, &self.ports, &self.host))
             .await?;
-        scanned.map(|()| self.ports.clone())
+        // only a closed network requires a kernel that tells the owners of sockets
+        if mesh.network.closed {
+            scanned?;
+        }
+        Ok(self.ports.clone())
     }
 
     /// Waits until the machine has other sockets.

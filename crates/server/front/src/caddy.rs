@@ -131,19 +131,29 @@ impl Program {
             os::file::remove(FORMER_CONFIGURATION)?;
         }
         StateFile::private(NEXT_CONFIGURATION).write(configuration)?;
-        // Choose the verb for `systemctl`. A stopped or upgraded Caddy is restarted. Any other is
-        // reloaded here, after which "start" does nothing unless it has ended meanwhile.
-        let action = match started() {
-            _ if !is_running() => "restart",
-            Some((stamp, _)) if stamp != self.stamp => "restart",
-            Some(_) => self.reload().await.map(|()| "start")?,
-            // release 1.4.0 has started Caddy without noting its version, so restart it only if the
-            // reload fails
-            None => self.reload().await.map_or("restart", |()| "start"),
-        };
+        let is_reloaded = self.reload_if_possible().await?;
+        // "start" does nothing, unless Caddy has ended since the reload
+        let action = if is_reloaded { "start" } else { "restart" };
         fs::rename(NEXT_CONFIGURATION, CONFIGURATION)?;
         start(action, ports).await?;
         StateFile::public(STARTED).write(&(self.stamp, ports[0]))
+    }
+
+    /// Gives a running Caddy the next configuration. Returns false if Caddy needs a restart
+    /// instead, because it is stopped or was upgraded.
+    async fn reload_if_possible(&self) -> io::Result<bool> {
+        if !is_running() {
+            return Ok(false);
+        }
+        let Some((started_stamp, _)) = started() else {
+            // release 1.4.0 has started Caddy without a stamp, so a failure may mean an upgrade
+            return Ok(self.reload().await.is_ok());
+        };
+        if started_stamp != self.stamp {
+            return Ok(false);
+        }
+        self.reload().await?;
+        Ok(true)
     }
 
     async fn reload(&self) -> io::Result<()> {

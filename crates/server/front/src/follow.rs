@@ -1,8 +1,11 @@
 //! Reads the records of the front and the domains of the units, and confirms that they are current.
 //!
-//! A confirmation is a successful ping of the store while the watches are connected. The leader
-//! writes the domains and instances as a table for the other machines. Its seal is a record that
-//! shows that the table is current.
+//! A *confirmation* is a successful ping of the store while the watches are connected. Without
+//! confirmations, the routes of this machine expire.
+//!
+//! The leader reads all units, and writes their domains and instances as a *table*. The table's
+//! *seal* is a record that shows that it is current. The [`Source`] of any other machine is that
+//! table while it is sealed, and otherwise all records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,7 +87,7 @@ impl Follower {
                     sleep(PING_INTERVAL).await;
                 }
                 () = write_tables(&self.registry, &self.machine, tables.subscribe()), if leads => {}
-                _ = self.follow_until_outage(leads, records.subscribe(), &tables) => {}
+                () = self.follow_until_outage(leads, records.subscribe(), &tables) => {}
                 // this machine has gained or lost the leadership
                 () = async { while is_own(leader.changed().await) == leads {} } => {}
             }
@@ -109,7 +112,7 @@ impl Follower {
         leads: bool,
         mut records: watch::Receiver<Records>,
         tables: &watch::Sender<Arc<Table>>,
-    ) -> Option<()> {
+    ) {
         let publish = |(front, table)| {
             self.view.send_replace(View {
                 front: Arc::new(front),
@@ -117,13 +120,18 @@ impl Follower {
             });
             tables.send_replace(Arc::new(table));
         };
-        records.changed().await.ok()?;
+        // wait for the first read of the records
+        if records.changed().await.is_err() {
+            return;
+        }
         while !records.borrow().is_enabled() {
             publish((
                 Front::new(records.borrow().clone(), &Cluster::default()),
                 Table::new(),
             ));
-            records.changed().await.ok()?;
+            if records.changed().await.is_err() {
+                return;
+            }
         }
         let (mut source, interval) = if leads {
             (Source::of_leader(&self.registry).await, LEADER_INTERVAL)
@@ -135,10 +143,12 @@ impl Follower {
                 PING_INTERVAL,
             )
         };
-        let (mut confirmed_at, mut next_ping, mut is_changed) = (boot_time(), Instant::now(), true);
+        let mut confirmed_at = boot_time();
+        let mut next_ping = Instant::now();
+        let mut is_changed = true;
         while records.borrow().is_enabled() && !source.is_obsolete() {
             let started = Instant::now();
-            if std::mem::take(&mut is_changed) {
+            if is_changed {
                 publish(source.read(records.borrow_and_update().clone()));
             }
             let pause = (started.elapsed() * 20).clamp(MIN_PAUSE, MAX_PAUSE);
@@ -146,8 +156,12 @@ impl Follower {
             if needs_pings && next_ping <= started {
                 let (asked, next) = (boot_time(), Instant::now() + until_multiple_of(interval));
                 // give up when the last confirmation is older than `PATIENCE`
-                let time_left = (confirmed_at + PATIENCE).checked_sub(asked)?;
-                let answer = timeout(time_left, self.registry.ping()).await.ok()?;
+                let Some(time_left) = (confirmed_at + PATIENCE).checked_sub(asked) else {
+                    return;
+                };
+                let Ok(answer) = timeout(time_left, self.registry.ping()).await else {
+                    return;
+                };
                 if answer.is_ok() && source.is_connected() {
                     (confirmed_at, next_ping) = (asked, next);
                     self.confirmed.send_replace(Some(asked));
@@ -155,11 +169,7 @@ impl Follower {
                     tables.send_modify(|_| {});
                 }
             }
-            // collect changes during the pause; without any, wait for one or for the next ping
-            let resume = Instant::now() + pause;
-            while Instant::now() < resume && timeout_at(resume, source.changed()).await.is_ok() {
-                is_changed = true;
-            }
+            is_changed = collect_changes(&mut source, pause).await;
             if !is_changed {
                 is_changed = tokio::select! {
                     biased;
@@ -169,7 +179,6 @@ impl Follower {
                 };
             }
         }
-        Some(())
     }
 
     /// Whether this machine must confirm that its view is current. A machine outside of the front
@@ -179,6 +188,16 @@ impl Follower {
         !front.others.contains(&self.machine)
             || front.records.reports.contains_key(self.machine.as_str())
     }
+}
+
+/// Receives changes for the whole `pause`, and returns whether there were any.
+async fn collect_changes(source: &mut Source, pause: Duration) -> bool {
+    let end = Instant::now() + pause;
+    let mut is_changed = false;
+    while Instant::now() < end && timeout_at(end, source.changed()).await.is_ok() {
+        is_changed = true;
+    }
+    is_changed
 }
 
 /// Returns the time until the clock reaches the next multiple of `interval`. All machines ask at

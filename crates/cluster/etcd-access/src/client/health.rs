@@ -26,6 +26,14 @@ struct Failure {
     error: String,
 }
 
+/// A transaction for which etcd's user lacks the rights.
+#[derive(Clone)]
+struct Denial {
+    /// The description of the transaction, such as "recording a deployment".
+    operation: &'static str,
+    failure: Failure,
+}
+
 /// The state of something that must keep working: a watch, the renewals of a lease, or writes.
 #[derive(Default)]
 pub(crate) struct Activity(Mutex<Option<Failure>>);
@@ -64,7 +72,7 @@ pub(crate) struct Health {
     /// The latest operation that was denied. It is kept apart from `writes`, the result of
     /// [`Etcd::test_write`], because the user may have the right to the tested key but not to
     /// others.
-    denied: Mutex<Option<(&'static str, Failure)>>,
+    denied: Mutex<Option<Denial>>,
     /// When the latest test write began. Locked during a test.
     tested: tokio::sync::Mutex<Option<Instant>>,
     suspected: Notify,
@@ -89,16 +97,14 @@ impl Health {
         let mut denied = self.denied.lock();
         match error {
             Some(error) if error.is_denied() => {
-                *denied = Some((
-                    operation,
-                    Failure {
-                        counts_from: Instant::now(),
-                        error: error.describe(),
-                    },
-                ));
+                let failure = Failure {
+                    counts_from: Instant::now(),
+                    error: error.describe(),
+                };
+                *denied = Some(Denial { operation, failure });
             }
             Some(_) => {}
-            None => drop(denied.take_if(|(denied, _)| *denied == operation)),
+            None => drop(denied.take_if(|denial| denial.operation == operation)),
         }
     }
 
@@ -110,7 +116,7 @@ impl Health {
     fn failures(&self) -> Vec<Failure> {
         let mut failures = Vec::from_iter(self.writes.failure());
         failures.extend(self.renewals.failure());
-        let denied = self.denied.lock().clone().map(|(_, failure)| failure);
+        let denied = self.denied.lock().clone().map(|denial| denial.failure);
         failures.extend(denied.filter(|failure| failure.counts_from.elapsed() < DENIAL_LASTS));
         failures.extend(
             self.streams
@@ -160,9 +166,10 @@ impl Etcd {
                 .and_then([TxnOp::put(key, "", None)]);
             match self.txn("testing a write", txn).await {
                 Ok(_) => {
-                    // forget a denial only if the previous test had failed too: the rights may have
-                    // been corrected
-                    if health.writes.succeed() {
+                    // A test that passes after a failure suggests that the rights were corrected. A
+                    // test that has always passed says nothing about a denial for another key.
+                    let has_recovered = health.writes.succeed();
+                    if has_recovered {
                         *health.denied.lock() = None;
                     }
                 }

@@ -1,4 +1,8 @@
 //! Starts the service of a command, follows it to its end, and removes it.
+//!
+//! A command of `fleetctl exec` runs in a service with `Type=oneshot` and `RemainAfterExit=yes`.
+//! The start job of that service lasts as long as the command, and succeeds with any exit code. An
+//! *active* service therefore means that the command has ended.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;

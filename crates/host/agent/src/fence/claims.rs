@@ -31,13 +31,16 @@ impl Fence {
             return Err(Failure::transient(PAUSE_REASON));
         }
         let _change = self.change.lock().await;
-        let (tenure, has_token) = (self.claims.tenure()?, self.files.has_token(name));
-        let (is_in_use, resource) = (is_running && has_token, Resource::Unit(name.clone()));
-        let (membership, mut new_token) = (&tenure.membership, None);
-        // write the claim, unless the unit already runs under it: a running unit keeps its token,
-        // and keeps its claim even after it has lost its assignment
+        let tenure = self.claims.tenure()?;
+        let membership = &tenure.membership;
+        let resource = Resource::Unit(name.clone());
+        let has_token = self.files.has_token(name);
+        let is_in_use = is_running && has_token;
+        // a running unit keeps its claim and its token, even after it has lost its assignment
         let runs_under_claim = is_in_use && membership.has_claim(name).await.map_err(unanswered)?;
-        if !runs_under_claim {
+        let new_token = if runs_under_claim {
+            None
+        } else {
             let written = self
                 .claims
                 .write(&tenure, claim, assignment, is_in_use)
@@ -51,18 +54,13 @@ impl Fence {
                 // machine; the planner will order a stop as well
                 self.revoke(&resource);
             }
-            new_token = Some(written?);
-            // A rollback may have erased the claim of another machine that still runs the unit, so
-            // a first start must wait until that copy has stopped. No such copy exists if this
-            // machine still has the token, or lost it so recently that the others are still
-            // waiting.
-            let is_already_held =
-                has_token || self.guard.is_reserved(&resource, self.systemd.uptime());
-            if !is_already_held {
-                self.claims.check_rollback(claim)?;
+            let token = written?;
+            if !has_token {
+                self.check_first_start(claim, &resource)?;
             }
-        }
-        let write = || {
+            Some(token)
+        };
+        let write_token = || {
             if !is_running {
                 self.require_open_volume(&version.spec.requirements)?;
             }
@@ -73,9 +71,21 @@ impl Fence {
             }
             Ok(())
         };
-        self.grant(resource, membership, write).await?;
+        self.grant(resource, membership, write_token).await?;
         self.claims.confirm(claim, tenure);
         Ok(())
+    }
+
+    /// Fails while another machine may run the unit under a claim that a rollback has erased.
+    ///
+    /// For example, m1 runs the unit, and a backup without its claim is restored. m2 can write the
+    /// claim at once, but must wait until m1 has had the time to notice that and to stop the unit.
+    fn check_first_start(&self, claim: &Claim, resource: &Resource) -> Result<(), Failure> {
+        if self.guard.is_reserved(resource, self.systemd.uptime()) {
+            // this machine has run the unit so recently that no other may have started it yet
+            return Ok(());
+        }
+        self.claims.check_rollback(claim)
     }
 
     /// Fails if the guard has closed a replicated volume of the unit. The crate `volumes` may not
@@ -98,7 +108,8 @@ impl Fence {
             self.commands.end(|spec| spec.names.record == *name).await;
             self.claims.delete(name).await
         };
-        if self.claims.forget(name) {
+        let was_held = self.claims.forget(name);
+        if was_held {
             let what = format!("release the claim on {name}");
             self.claims.repeat(&what, release).await;
         }

@@ -1,6 +1,7 @@
 //! Freezes the processes of units while their files are read.
 //!
-//! podman pauses containers, so that it skips their checks. systemd runs `fleetd volume thaw` however the task ends.
+//! Containers are also paused with podman, which then skips their health checks. This code runs in
+//! a *task*, a transient service. systemd runs `fleetd volume thaw` however that service ends.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,6 +41,39 @@ pub(super) struct Frozen {
     _suppression: mpsc::Sender<()>,
 }
 
+/// What a freeze of some units affects.
+#[derive(Default)]
+struct Targets {
+    /// The absolute paths of the control groups of the units and their containers.
+    groups: Vec<String>,
+    /// The IDs of their running containers.
+    containers: Vec<String>,
+    /// The processes that must notify systemd because of `WatchdogSec=`.
+    watched: Vec<i32>,
+}
+
+impl Targets {
+    fn find(writers: &[Writer]) -> Result<Targets> {
+        let mut targets = Targets::default();
+        for writer in writers {
+            let unit = writer.unit.as_str();
+            for (_, group) in systemd::groups_of(Bus::System, |name| name == unit) {
+                // leave out a container that its user has paused, so that it is not thawed
+                let is_paused_container = !group.ends_with(unit) && is_frozen(&group);
+                if !is_paused_container {
+                    targets.groups.push(group.display().to_string());
+                }
+            }
+            let shown = run!("systemctl", "show", WATCHDOG_PROPERTIES, "--", unit)?;
+            targets.watched.extend(watched_process(&shown));
+            if writer.is_container {
+                targets.containers.extend(running_containers(&writer.unit)?);
+            }
+        }
+        Ok(targets)
+    }
+}
+
 fn is_frozen(group: &Path) -> bool {
     fs::read_to_string(group.join("cgroup.freeze")).is_ok_and(|state| state.trim() == "1")
 }
@@ -50,20 +84,12 @@ impl Frozen {
     pub(super) fn new(writers: &[Writer]) -> Result<Frozen> {
         let mark =
             |writer: &Writer| Path::new(crate::RUNTIME_DIRECTORY).join(frozen_path(&writer.unit));
-        let (marks, mut watched) = (Vec::from_iter(writers.iter().map(mark)), Vec::new());
-        let (mut groups, mut containers) = (Vec::new(), Vec::new());
-        for writer in writers {
-            let unit = writer.unit.as_str();
-            let own = systemd::groups_of(Bus::System, |name| name == unit).into_iter();
-            // a container that its user has paused must stay paused
-            let own = own.filter(|(_, group)| group.ends_with(unit) || !is_frozen(group));
-            groups.extend(own.map(|(_, group)| group.display().to_string()));
-            let shown = run!("systemctl", "show", WATCHDOG_PROPERTIES, "--", unit)?;
-            watched.extend(watched_process(&shown));
-            if writer.is_container {
-                containers.extend(running_containers(&writer.unit)?);
-            }
-        }
+        let marks = Vec::from_iter(writers.iter().map(mark));
+        let Targets {
+            groups,
+            containers,
+            watched,
+        } = Targets::find(writers)?;
         fs::write(list_path()?, [&groups[..], &containers].concat().join("\n"))?;
         suppress_failure_detection(&marks, &watched);
         let (_suppression, end) = mpsc::channel();

@@ -154,7 +154,8 @@ pub(crate) async fn delete(
         let prefix = gateway::key_prefix(&name);
         had_keys = records.delete_login_keys(prefix).await.map_err(failed)?;
     }
-    if records.delete_credential(&name).await.map_err(failed)? || had_keys {
+    let had_credential = records.delete_credential(&name).await.map_err(failed)?;
+    if had_credential || had_keys {
         Ok(NoContent)
     } else {
         Err(ApiError::not_found("credential does not exist"))
@@ -203,7 +204,7 @@ impl Api {
             check_credential(name, value.len()).map_err(ApiError::too_large)?;
             self.protect_backup_settings(name).await?;
         }
-        self.check_units(values).await?;
+        self.check_total_sizes(values).await?;
         let edits = values
             .iter()
             .map(|(name, _)| Edit::Credential(name.clone()));
@@ -282,7 +283,7 @@ impl Api {
     /// Checks that the new values keep each unit's credentials within the total size that systemd
     /// can pass. The caller has checked each value alone, so only units with several credentials
     /// matter.
-    async fn check_units(&self, values: &[(String, Vec<u8>)]) -> Result<(), ApiError> {
+    async fn check_total_sizes(&self, values: &[(String, Vec<u8>)]) -> Result<(), ApiError> {
         let new: BTreeMap<&str, usize> = values
             .iter()
             .map(|(name, value)| (name.as_str(), value.len()))
@@ -366,8 +367,9 @@ impl Api {
         let Some(records) = self.cluster.as_ref().map(|cluster| &cluster.records) else {
             return Ok(());
         };
-        // Read the versions before their users. A value is written after the deployment that names
-        // it, or together with its record, so the later reads find every such user.
+        // List the versions first, and then the records that refer to them. A concurrent request
+        // writes a value only after the deployment that names it, or together with the credential's
+        // record. So if the list has that new version, the later reads find the reference to it.
         let versions = records.all_credential_versions().await.map_err(error)?;
         let mut versions = BTreeSet::from_iter(versions);
         if !versions.is_empty() {

@@ -43,6 +43,7 @@ impl Grants {
             Resource::Unit(name) => has_claim(name),
             Resource::Volume(_) => true,
         };
+        // the guard has one deadline for all its resources, so one lost claim lets them all expire
         if self.guard.resources().iter().all(is_claimed) {
             log_failure(self.guard.extend_lease(uptime + left, uptime));
         }
@@ -90,16 +91,24 @@ pub async fn renew(membership: &Membership, grants: &Grants) -> LeaseExpired {
     }
 }
 
-/// The claims of this machine, and when they were asked for.
-type Claims = Option<(BTreeSet<UnitName>, Instant)>;
+/// The result of one read of this machine's claims.
+struct Claims {
+    names: BTreeSet<UnitName>,
+    /// When the read began.
+    asked_at: Instant,
+}
 
 /// Reads the claims again and again, because the records may be restored to an earlier state.
-async fn read_claims(membership: &Membership, claims: &watch::Sender<Claims>) -> Infallible {
+async fn read_claims(
+    membership: &Membership,
+    claims: &watch::Sender<Option<Claims>>,
+) -> Infallible {
     loop {
         let asked_at = Instant::now();
         match membership.claims().await {
             Ok(found) => {
-                claims.send_replace(Some((found.into_keys().collect(), asked_at)));
+                let names = found.into_keys().collect();
+                claims.send_replace(Some(Claims { names, asked_at }));
                 sleep(membership.ttl / 4).await;
             }
             Err(_) => sleep(RETRY_DELAY).await,
@@ -107,18 +116,20 @@ async fn read_claims(membership: &Membership, claims: &watch::Sender<Claims>) ->
     }
 }
 
+/// Extends the grants after each renewal and each read of the claims, from the first read on.
 async fn follow_renewals(
     membership: &Membership,
-    mut claims: watch::Receiver<Claims>,
+    mut claims: watch::Receiver<Option<Claims>>,
     grants: &Grants,
 ) -> Infallible {
     let mut renewals = membership.renewals();
     loop {
         let lease_end = *renewals.borrow_and_update() + membership.ttl;
-        if let Some((claimed, asked_at)) = &*claims.borrow_and_update() {
-            // after a restore, other machines wait for this long before they use a claim
+        if let Some(Claims { names, asked_at }) = &*claims.borrow_and_update() {
+            // A restore just after the read may have erased a claim. Another machine then waits at
+            // least this long before it uses the unit or address, so the grant must end by then.
             let trusted_until = *asked_at + membership.ttl.max(agent::ROLLBACK_NOTICED_AFTER);
-            grants.extend(lease_end.min(trusted_until), |name| claimed.contains(name));
+            grants.extend(lease_end.min(trusted_until), |name| names.contains(name));
         }
         // neither fails: the membership and the caller have the senders
         tokio::select! {

@@ -43,8 +43,8 @@ pub fn run_task(socket: &Path, wrapper: Vec<String>) -> io::Result<()> {
         });
     }
     let mut errors = File::from(streams[2].try_clone()?);
-    // wait for fleetd's answer before becoming the program, so that fleetd knows whether the
-    // program may have run
+    // A program that replaces the runner sends no report. So ask `TaskSocket::hand_over` first:
+    // until that has answered, fleetd knows that the program has not run.
     if matches!(request.work, Work::Become(_)) {
         connection.write_all(b"?")?;
         connection.read_exact(&mut [0])?;
@@ -74,19 +74,24 @@ impl Request {
         for (path, text) in &self.files {
             fs::write(path, text)?;
         }
-        let steps = match self.work {
-            Work::One(step) => return step.run(streams),
+        match self.work {
+            Work::One(step) => step.run(streams),
+            Work::Each(steps) => run_each(steps, streams),
             Work::Become(step) => process::exit(execute(&[wrapper, step.line].concat(), streams)),
-            Work::Each(steps) => steps,
-        };
-        let [input, output, _] = streams;
-        let mut ends = File::from(output.try_clone()?);
-        for step in steps {
-            step.run([input.try_clone()?, output.try_clone()?, output.try_clone()?])?;
-            write!(ends, "{END_OF_STEP}")?;
         }
-        Ok(ExitStatus::default())
     }
+}
+
+/// Runs all steps, whatever their exit status. Each step writes its output and its errors to
+/// `output`, followed by [`END_OF_STEP`].
+fn run_each(steps: Vec<Step>, streams: Streams) -> io::Result<ExitStatus> {
+    let [input, output, _] = streams;
+    let mut separators = File::from(output.try_clone()?);
+    for step in steps {
+        step.run([input.try_clone()?, output.try_clone()?, output.try_clone()?])?;
+        write!(separators, "{END_OF_STEP}")?;
+    }
+    Ok(ExitStatus::default())
 }
 
 impl Step {

@@ -1,4 +1,7 @@
 //! What happens when the container of a service exits.
+//!
+//! Compose reads `restart: on-failure:3`, and Swarm reads `deploy.restart_policy`, which takes
+//! precedence here. A service is a *job* if another one waits for its successful completion.
 
 use crate::Converter;
 use crate::lifecycle::COMPLETED;
@@ -14,6 +17,22 @@ enum Restart {
     No,
     OnFailure,
     Always,
+}
+
+/// Permits `attempts` restarts within the `window`. Without a positive number, there is no limit.
+fn add_start_limit(unit: &mut Unit, attempts: &str, window: Option<&str>) {
+    if let Ok(attempts @ 1..) = attempts.parse::<u32>() {
+        // systemd counts the first start too
+        let starts = attempts.saturating_add(1);
+        unit.add_to("Unit", "StartLimitBurst", &starts.to_string());
+        unit.add_to(
+            "Unit",
+            "StartLimitIntervalSec",
+            window.unwrap_or("infinity"),
+        );
+    } else {
+        unit.add_to("Unit", "StartLimitIntervalSec", "0");
+    }
 }
 
 impl Converter<'_> {
@@ -35,6 +54,7 @@ impl Converter<'_> {
             "no" | "none" | "false" => Restart::No,
             "on-failure" => Restart::OnFailure,
             "" if is_job || !deploy.is_map() => Restart::No,
+            // the default of a `restart_policy` without a `condition`
             "" if policy.is_map() => Restart::Always,
             "" => self.default_restart(name, deploy),
             _ if is_job => {
@@ -68,22 +88,11 @@ impl Converter<'_> {
             Restart::Always => unit.add_to("Service", "Restart", "always"),
         }
         unit.add_to("Service", "RestartSec", delay.as_deref().unwrap_or(PAUSE));
-        match limit.as_deref().unwrap_or(attempts).parse::<u32>() {
-            // systemd counts the first start too
-            Ok(attempts @ 1..) => {
-                unit.add_to(
-                    "Unit",
-                    "StartLimitBurst",
-                    &attempts.saturating_add(1).to_string(),
-                );
-                unit.add_to(
-                    "Unit",
-                    "StartLimitIntervalSec",
-                    window.as_deref().unwrap_or("infinity"),
-                );
-            }
-            _ => unit.add_to("Unit", "StartLimitIntervalSec", "0"),
-        }
+        add_start_limit(
+            unit,
+            limit.as_deref().unwrap_or(attempts),
+            window.as_deref(),
+        );
     }
 
     /// Chooses the policy of a service that has `deploy` but names none. Swarm restarts by default,

@@ -4,6 +4,8 @@
 //! that is cut off from all of them closes its ports by itself. Caddy reads the routes as DNS
 //! names, and looks the address of an instance up for each connection. All times count from the
 //! machine's boot.
+//!
+//! The *sites* are what Caddy is configured with, such as the domains and their access rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -156,12 +158,13 @@ impl Routes {
             }
             Evidence::Answers(answers) => {
                 let routes = self.without_records(own, sites, answers, seen);
-                let last = routes.iter().map(|route| route.expires).max();
-                (
-                    routes,
-                    last.or((!has_domains).then_some(expires))
-                        .unwrap_or_default(),
-                )
+                let end = match routes.iter().map(|route| route.expires).max() {
+                    Some(last_expiry) => last_expiry,
+                    // close at once, because another front may still reach an instance
+                    None if has_domains => Duration::ZERO,
+                    None => expires,
+                };
+                (routes, end)
             }
         };
         let mut by_domain: BTreeMap<_, Vec<_>> = BTreeMap::new();

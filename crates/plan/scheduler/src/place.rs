@@ -94,9 +94,10 @@ impl Pass<'_> {
             return self.place(unit, machine);
         }
         if let Some((group, machine)) = self.view().place_for_sharers(unit) {
-            return group
-                .into_iter()
-                .for_each(|member| self.place(member, machine));
+            for member in group {
+                self.place(member, machine);
+            }
+            return;
         }
         // skip the search if it has just failed for an equivalent unit
         let is_unschedulable = !self.unschedulable_classes.is_empty()
@@ -165,8 +166,12 @@ impl View<'_> {
         self.best_ranked_machine(unit, spec.selector?, is_feasible)
     }
 
-    /// Searches the groups of machines that the unit likes best first, and in each the least loaded
-    /// machines first, until no remaining machine can have a lower score.
+    /// Finds the machine with the lowest score without scoring all machines.
+    ///
+    /// The machines of a group have the same penalty from the unit's preferences, and are ranked by
+    /// load. The other parts of a score can only make it worse. So if m1 is the first of the best
+    /// group and has no other drawback, no further machine is scored. If m1 has the unit's port in
+    /// use, the search continues with m2.
     fn best_ranked_machine(
         self,
         unit: UnitKey,

@@ -130,15 +130,22 @@ pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
         let mut peers = follower.peers.iter();
         peers.any(|peer| glob::matches(&peer.pattern(), unit.name.as_str()))
     };
-    let (first, second) = (activating.requirements(), activated.requirements());
-    let is_beside =
-        |unit: &Requirements, peer: &Peer| unit.peers.iter().any(|other| other.name == peer.name);
-    // an anchor is a third unit that `MachineOf=` names; two units that share one are together
-    let mut anchors = first.peers.iter().filter(|peer| !peer.is_pattern());
-    let has_common_anchor = anchors.any(|peer| is_beside(&second, peer));
-    let is_elsewhere_decided =
-        first.machine_id.is_some() || first.global || second.global || has_common_anchor;
-    !is_elsewhere_decided && !follows(&first, activated) && !follows(&second, activating)
+    let (of_activating, of_activated) = (activating.requirements(), activated.requirements());
+    if of_activating.machine_id.is_some() || of_activating.global || of_activated.global {
+        return false;
+    }
+    if follows(&of_activating, activated) || follows(&of_activated, activating) {
+        return false;
+    }
+    // two units with `MachineOf=db.service` are together, but two with `MachineOf=db@*` need not be
+    let is_common = |peer: &Peer| {
+        !peer.is_pattern()
+            && of_activated
+                .peers
+                .iter()
+                .any(|other| other.name == peer.name)
+    };
+    !of_activating.peers.iter().any(is_common)
 }
 
 /// The options that bring two units to the same machine, by the unit that gets them.

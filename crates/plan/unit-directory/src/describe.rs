@@ -58,14 +58,9 @@ impl Description<'_> {
                 names.push(unit.name.as_str());
             }
         }
-        // the usual reason for a removal, "not in the directory", fits neither `undo` nor
-        // `destroy --set`
-        let removal = match deployment.undoes {
-            Some(number) => Some(format!("not in deployment {number}")),
-            None => (deployment.directory.is_empty()
-                && !self.content.units.iter().any(DeployedUnit::is_present))
-            .then(|| "the set is destroyed".to_owned()),
-        };
+        // `destroy --set` deploys no directory and leaves no unit
+        let destroys_set = deployment.directory.is_empty()
+            && !self.content.units.iter().any(DeployedUnit::is_present);
         let mut described = v2::Deployment::new(set, deployment);
         for unit in &self.content.units {
             if unit.action == Action::Unchanged && !self.with_unchanged {
@@ -74,21 +69,11 @@ impl Description<'_> {
             }
             let replaced = unit.group.and_then(|group| predecessors.get(&group));
             let replaced = replaced.filter(|_| unit.is_present() && !unit.name.is_template());
+            let reason = special_reason(deployment, unit, destroys_set)
+                .unwrap_or_else(|| self.reason(unit, replaced.map_or(&[], Vec::as_slice)));
             described.units.push(v2::DeploymentUnit {
                 progress: progress(unit).into(),
-                reason: if deployment.restores_data() && unit.is_present() {
-                    "returns with the data".to_owned()
-                } else if let Some(reason) =
-                    removal.as_ref().filter(|_| unit.action == Action::Remove)
-                {
-                    reason.clone()
-                } else if let Some(number) =
-                    deployment.undoes.filter(|_| unit.action == Action::Keep)
-                {
-                    format!("not in deployment {number}")
-                } else {
-                    self.reason(unit, replaced.map_or(&[], Vec::as_slice))
-                },
+                reason,
                 ..self.unit(unit)
             });
         }
@@ -165,17 +150,36 @@ impl Description<'_> {
     }
 
     fn why_down(&self, unit: &UnitName) -> &'static str {
-        let states = self.cluster.unit_states.get(unit);
-        match states.map(|states| states.values()) {
-            Some(mut states) => {
-                if states.any(|state| state.activity() == Activity::Failed) {
-                    "has failed"
-                } else {
-                    "is down"
-                }
-            }
-            None => "is pending",
+        let Some(states) = self.cluster.unit_states.get(unit) else {
+            return "is pending";
+        };
+        if states
+            .values()
+            .any(|state| state.activity() == Activity::Failed)
+        {
+            "has failed"
+        } else {
+            "is down"
         }
+    }
+}
+
+/// The reason for a unit of `undo` or `destroy --set`, where a usual reason such as "not in the
+/// directory" does not fit.
+fn special_reason(
+    deployment: &Deployment,
+    unit: &DeployedUnit,
+    destroys_set: bool,
+) -> Option<String> {
+    if deployment.restores_data() && unit.is_present() {
+        return Some("returns with the data".to_owned());
+    }
+    match (unit.action, deployment.undoes) {
+        (Action::Remove | Action::Keep, Some(number)) => {
+            Some(format!("not in deployment {number}"))
+        }
+        (Action::Remove, None) if destroys_set => Some("the set is destroyed".to_owned()),
+        _ => None,
     }
 }
 

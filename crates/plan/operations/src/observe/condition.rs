@@ -41,8 +41,8 @@ impl Condition {
         target: &TargetUpdate,
         order: Option<Order>,
     ) -> Condition {
-        let is_loaded = is_loaded(cluster, id) && has_machine(cluster, id);
-        if !is_launched(cluster, id) && !is_loaded {
+        let may_be_activated = is_loaded(cluster, id) && has_machine(cluster, id);
+        if !is_launched(cluster, id) && !may_be_activated {
             return Condition::Done;
         }
         let Some(machine) = machine_of(cluster, id) else {
@@ -52,14 +52,44 @@ impl Condition {
             return Condition::Absent(Some(machine.clone()));
         }
         let is_update = target.current == target.to && target.from != target.to;
-        if let Some(address) = address_without_network(cluster, id).filter(|_| is_update) {
+        if is_update && let Some(address) = address_without_network(cluster, id) {
             let reason = format!("no machine has an interface in {address} (Address=)");
             return Condition::Failed(machine.clone(), reason);
         }
         let Some(state) = state_of(cluster, id) else {
             return Condition::InProgress;
         };
-        let failed = |reason: &str| Condition::Failed(machine.clone(), reason.to_owned());
+        if let Some(condition) = Condition::before_change(machine, state, target, order) {
+            return condition;
+        }
+        // neither an order nor a change of version, as when a unit has moved to another machine
+        let is_plain_start = order.is_none() && target.from == target.to;
+        if order.is_some() && is_clean_exit(&state.crash) {
+            // accept a clean exit, as of a worker that ends after each batch; it is a failure only
+            // for a new version
+            Condition::Done
+        } else if is_plain_start && may_recover(cluster, state) {
+            match state.activity() {
+                Activity::Restarting => Condition::InProgress,
+                _ => Condition::on_machine(cluster, id, machine, state, target),
+            }
+        } else if !state.crash.is_empty() {
+            Condition::Failed(machine.clone(), state.crash.clone())
+        } else if may_be_activated {
+            Condition::on_demand(machine, state)
+        } else {
+            Condition::on_machine(cluster, id, machine, state, target)
+        }
+    }
+
+    /// The condition while the machine has not applied the version or the order, or has failed to.
+    /// `None` once it has: only then does `state` describe the run that is to be judged.
+    fn before_change(
+        machine: &MachineId,
+        state: &UnitState,
+        target: &TargetUpdate,
+        order: Option<Order>,
+    ) -> Option<Condition> {
         let is_behind = state.hash != target.current
             || order.is_some_and(|order| state.order.serial < order.serial);
         // wait for the start: after the stop of a restart, the state still tells how the previous
@@ -70,31 +100,19 @@ impl Condition {
         let has_order_failed = order.is_some_and(|order| state.order.serial == order.serial)
             && !state.order.failure.is_empty();
         let is_version_rejected = state.rejected_hash == Some(target.current) && !state.starting;
-        // neither an order nor a change of version, as when a unit has moved to another machine
-        let is_plain_start = order.is_none() && target.from == target.to;
         if is_version_rejected {
-            Condition::Failing(machine.clone(), state.problem.clone())
+            Some(Condition::Failing(machine.clone(), state.problem.clone()))
         } else if is_behind && !state.wait.is_empty() {
-            Condition::Postponed
+            Some(Condition::Postponed)
         } else if has_order_failed {
-            failed(&state.order.failure)
+            Some(Condition::Failed(
+                machine.clone(),
+                state.order.failure.clone(),
+            ))
         } else if is_behind || awaits_start {
-            Condition::InProgress
-        } else if order.is_some() && is_clean_exit(&state.crash) {
-            // accept a clean exit, as of a worker that ends after each batch; it is a failure only
-            // for a new version
-            Condition::Done
-        } else if is_plain_start && may_recover(cluster, state) {
-            match state.activity() {
-                Activity::Restarting => Condition::InProgress,
-                _ => Condition::on_machine(cluster, id, machine, state, target),
-            }
-        } else if !state.crash.is_empty() {
-            failed(&state.crash)
-        } else if is_loaded {
-            Condition::on_demand(machine, state)
+            Some(Condition::InProgress)
         } else {
-            Condition::on_machine(cluster, id, machine, state, target)
+            None
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! The machines that see each other take turns, in the order of their IDs. At its turn, a machine sends
 //! the alarm unless another one has. So a machine that cannot reach the webhook only delays the alarm.
+//! If m1 is offline, the turn of m2 begins at once, and the turn of m3 after 30 s.
 
 use std::time::Duration;
 
@@ -48,6 +49,7 @@ pub(crate) async fn find(cluster: &ClusterHandle) -> Option<Cause> {
 #[derive(Default)]
 pub(crate) struct Outage {
     changes: Changes,
+    /// The alarm that this machine has sent and not resolved yet; empty without one.
     sent: Problems,
     /// When the first machine's turn begins.
     first_turn: Option<Instant>,
@@ -92,16 +94,10 @@ impl Outage {
             return Ok(Problems::new());
         };
         let now = Instant::now();
-        // `None` while `first_turn` is postponed into the future
-        let waited = now.checked_duration_since(*self.first_turn.get_or_insert(now));
+        let first_turn = *self.first_turn.get_or_insert(now);
         let has_sent = !self.sent.is_empty();
-        let has_turn = has_sent
-            || match waited {
-                Some(waited) => {
-                    turn(&client.cluster_status().await?).is_some_and(|turn| turn <= waited)
-                }
-                None => false,
-            };
+        // the machine that has sent the alarm keeps the turn
+        let has_turn = has_sent || has_turn_begun(client, first_turn, now).await?;
         if !has_turn && !leads {
             return Ok(Problems::new());
         }
@@ -121,8 +117,9 @@ impl Outage {
         } else {
             has_turn
         };
-        let is_reported = !has_sent && others().any(|report| report.outage_reported);
-        if is_responsible && !is_reported && status.removed_by.is_empty() {
+        let is_sent_by_other = !has_sent && others().any(|report| report.outage_reported);
+        let is_still_member = status.removed_by.is_empty();
+        if is_responsible && !is_sent_by_other && is_still_member {
             return Ok(Problems::from([(
                 "outage".to_owned(),
                 describe(&status, cause),
@@ -153,8 +150,18 @@ impl Outage {
     }
 }
 
+/// Whether the machines before this one have had their turns.
+async fn has_turn_begun(client: &Client, first_turn: Instant, now: Instant) -> Result<bool> {
+    let Some(waited) = now.checked_duration_since(first_turn) else {
+        // the turns were postponed
+        return Ok(false);
+    };
+    let status = client.cluster_status().await?;
+    Ok(time_before_turn(&status).is_some_and(|time| time <= waited))
+}
+
 /// How long this machine waits for others. `None` if it is not a member.
-fn turn(status: &ClusterStatus) -> Option<Duration> {
+fn time_before_turn(status: &ClusterStatus) -> Option<Duration> {
     let position = status
         .members
         .iter()
@@ -167,8 +174,9 @@ fn turn(status: &ClusterStatus) -> Option<Duration> {
 
 /// Whether the store works for the member that has sent `report`.
 fn has_store(status: &ClusterStatus, report: &MemberReport) -> bool {
+    let uses_external_etcd = !status.etcd_servers.is_empty();
     match &report.store {
-        Some(store) => store.is_true() && (report.writable || !status.etcd_servers.is_empty()),
+        Some(store) => store.is_true() && (report.writable || uses_external_etcd),
         None => report.writable,
     }
 }

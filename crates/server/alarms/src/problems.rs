@@ -15,7 +15,8 @@ const MAX_CHARACTERS: usize = 400;
 
 /// Returns the problems, and how many machines have reported on their disks and links.
 ///
-/// A machine whose absence is expected gets no problems beyond those that are `open`.
+/// `open` are the problems that were reported and are not resolved yet. A machine whose absence is
+/// expected keeps its open problems, but gets no new ones.
 pub(crate) async fn find(
     client: &Client,
     open: &Problems,
@@ -45,17 +46,7 @@ pub(crate) async fn find(
     let diagnosed = diagnosis::status::faults(&status, name)
         .into_iter()
         .map(|fault| (fault.key, names.in_text(&fault.message)));
-    let mut all = diagnosed.chain(found).map(|(key, text)| {
-        (
-            format!("{key:.MAX_CHARACTERS$}"),
-            format!("{text:.MAX_CHARACTERS$}"),
-        )
-    });
-    let mut problems = Problems::from_iter(all.by_ref().take(MAX_PROBLEMS));
-    problems.extend(
-        all.next()
-            .map(|_| (String::new(), format!("More than {MAX_PROBLEMS} problems"))),
-    );
+    let mut problems = within_limits(diagnosed.chain(found));
     // Keep warnings about failovers open while a machine is offline. Otherwise "If m1 fails,
     // db.service would stay down" would be reported as resolved when m1 fails.
     if machines.iter().any(|machine| !machine.live) {
@@ -67,14 +58,31 @@ pub(crate) async fn find(
     }
     for id in &expected_absences(client, &status).await {
         let names = [name(id), format!("{id:.8}")];
-        let is_name = |word: &str| {
-            names
-                .iter()
-                .any(|it| it == word.trim_matches(|c: char| !c.is_alphanumeric()))
-        };
-        problems.retain(|key, text| open.contains_key(key) || !text.split(' ').any(is_name));
+        problems.retain(|key, text| open.contains_key(key) || !mentions_any(text, &names));
     }
     Ok((problems, status.reports.len()))
+}
+
+/// Shortens the keys and texts, and replaces the problems beyond [`MAX_PROBLEMS`] with one line.
+fn within_limits(mut all: impl Iterator<Item = (String, String)>) -> Problems {
+    let mut problems = Problems::new();
+    for (key, text) in all.by_ref().take(MAX_PROBLEMS) {
+        problems.insert(
+            format!("{key:.MAX_CHARACTERS$}"),
+            format!("{text:.MAX_CHARACTERS$}"),
+        );
+    }
+    if all.next().is_some() {
+        problems.insert(String::new(), format!("More than {MAX_PROBLEMS} problems"));
+    }
+    problems
+}
+
+/// Whether one of the `names` is a whole word of `text`.
+fn mentions_any(text: &str, names: &[String]) -> bool {
+    text.split(' ')
+        .map(|word| word.trim_matches(|c: char| !c.is_alphanumeric()))
+        .any(|word| names.iter().any(|name| name == word))
 }
 
 /// The machines that are joining, and the one in a planned reboot. Their commands report a delay.

@@ -88,17 +88,54 @@ impl Api {
             BTreeMap::new()
         };
         let snapshot = self.read_units(&names).await?;
+        let decided = self
+            .decide_and_check(requests, batch, &snapshot, mode, results)
+            .await?;
+        let changes = self
+            .check_resources(requests, decided, &snapshot, results)
+            .await?;
+
+        let (updates, direct) = if mode.rollout {
+            split_updates(requests, &changes, &snapshot, &rollouts)
+        } else {
+            (Vec::new(), changes.iter().collect())
+        };
+        let updates = self.put_sets(requests, updates, &snapshot, mode).await?;
+        let outcomes = self.put_rollouts(updates, &snapshot, &rollouts, &mode.author);
+        for (i, outcome) in outcomes.await? {
+            results[i] = Some(outcome.map(|id| Accepted {
+                status: StatusCode::ACCEPTED,
+                rollout: Some(id),
+            }));
+        }
+        for (i, status) in self.put_changes(requests, &direct, &snapshot, mode).await? {
+            results[i] = Some(Ok(Accepted {
+                status,
+                rollout: None,
+            }));
+        }
+        Ok(())
+    }
+
+    /// Returns the change of each request that the state of its unit permits. Any other request
+    /// gets its refusal in `results`.
+    async fn decide_and_check(
+        &self,
+        requests: &Arc<[UnitRequest]>,
+        batch: &[usize],
+        snapshot: &UnitSnapshot,
+        mode: &WriteMode,
+        results: &mut [Option<UnitResult>],
+    ) -> Result<Vec<IndexedChange>, ApiError> {
         let members = self.members_for(requests).await?;
         let earlier_release = self.earlier_release(mode).await?;
-        let decided = decide(requests, batch, &snapshot).await?;
+        let decided = decide(requests, batch, snapshot).await?;
         let started = decided.iter().filter(|(_, change)| {
             matches!(change, Ok(UnitChange::SetState(_, DesiredState::Launched)))
         });
         let started = started.filter_map(|(i, _)| snapshot.cluster.units.get(&requests[*i].name));
         let withdrawn_jobs = self.withdrawn_jobs(&Vec::from_iter(started)).await?;
-        // Four rounds of checks follow: the unit's state, its addresses, its credentials and its
-        // files. A refused request gets its result, and only the others remain in `writes`.
-        let mut writes: Vec<(usize, UnitChange)> = Vec::new();
+        let mut writes: Vec<IndexedChange> = Vec::new();
         for (i, change) in decided {
             let is_new = !snapshot.revisions.contains_key(&requests[i].name);
             let checked = change.and_then(|change| {
@@ -116,6 +153,18 @@ impl Api {
                 Err(error) => results[i] = Some(Err(error.into())),
             }
         }
+        Ok(writes)
+    }
+
+    /// Returns the `writes` whose units can have their addresses, credentials and files. Any other
+    /// request gets its first refusal in `results`.
+    async fn check_resources(
+        &self,
+        requests: &[UnitRequest],
+        mut writes: Vec<IndexedChange>,
+        snapshot: &UnitSnapshot,
+        results: &mut [Option<UnitResult>],
+    ) -> Result<Vec<IndexedChange>, ApiError> {
         let changed = writes.iter().map(|(i, change)| {
             ChangedUnit::new(
                 &requests[*i].name,
@@ -144,27 +193,7 @@ impl Api {
             results[*i] = refusal.map(Err);
             results[*i].is_none()
         });
-        // write what has passed: updates through rollouts, and all other changes at once
-        let (updates, writes) = if mode.rollout {
-            split_updates(requests, &writes, &snapshot, &rollouts)
-        } else {
-            (Vec::new(), writes.iter().collect())
-        };
-        let updates = self.put_sets(requests, updates, &snapshot, mode).await?;
-        let updates = self.put_rollouts(updates, &snapshot, &rollouts, &mode.author);
-        for (i, outcome) in updates.await? {
-            results[i] = Some(outcome.map(|id| Accepted {
-                status: StatusCode::ACCEPTED,
-                rollout: Some(id),
-            }));
-        }
-        for (i, status) in self.put_changes(requests, &writes, &snapshot, mode).await? {
-            results[i] = Some(Ok(Accepted {
-                status,
-                rollout: None,
-            }));
-        }
-        Ok(())
+        Ok(writes)
     }
 
     /// Returns for each change whether the unit may have its addresses; nothing if no unit asks for one.
@@ -334,7 +363,8 @@ impl Api {
                 records.push(write);
             }
         }
-        // sort both lists by the same ranks, so that each status stays paired with its record
+        // Write in the order of `After=`: db starts before app, and stops after it. Both lists are
+        // sorted by the same ranks, so that each status stays paired with its record.
         let ranks = boot_order::ranks(&Vec::from_iter(records.iter().map(|write| {
             let stored = snapshot.cluster.files.get(&write.record.hash);
             Transition {

@@ -1,6 +1,7 @@
-//! Renews the routes of this machine's front, and tells the server what to do.
+//! Renews the routes of this machine's front, and tells the *server*, the task that runs Caddy,
+//! what to do.
 //!
-//! It never waits for Caddy or for the disk, so that the routes do not expire meanwhile.
+//! The router never waits for Caddy or for the disk, so that the routes do not expire meanwhile.
 //!
 //! The routes say which instances get the requests of each domain. They come from the records while
 //! these are confirmed to be current. Otherwise the router asks the machines directly.
@@ -85,9 +86,10 @@ impl<'a> Router<'a> {
                 .borrow_and_update()
                 .filter(|time| boot_time() < *time + PATIENCE);
             let task = self.reconcile(&front, confirmed_at).await;
-            let records = (confirmed_at.is_some() || !front.settings.enabled)
-                .then_some(front)
-                .filter(|front| front.records.settings.is_some());
+            // the records of a disabled front get no confirmations, and need none
+            let is_current = confirmed_at.is_some() || !front.settings.enabled;
+            let has_settings = front.records.settings.is_some();
+            let records = (is_current && has_settings).then_some(front);
             duty.send_replace(Duty { task, records });
             tokio::select! {
                 _ = view.changed() => {}
@@ -117,13 +119,7 @@ impl<'a> Router<'a> {
         let confirmed_at = confirmed_at
             .filter(|_| front.machines.contains(own) && front.epoch >= self.registry.epoch());
         if confirmed_at.is_some() && !Arc::ptr_eq(front, &self.source) {
-            let mut sites = front.sites();
-            // keep the members that have had instances, so that they are also asked during an
-            // outage
-            let earlier = self.sites.iter().flat_map(|sites| &sites.machines);
-            let members = earlier.filter(|id| self.cluster.access_list.address(id).is_some());
-            sites.machines.extend(members.chain([own]).cloned());
-            (self.sites, self.source) = (Some(Arc::new(sites)), front.clone());
+            self.update_sites(front);
         }
         let Some(sites) = self.sites.clone() else {
             return Task::Wait;
@@ -135,27 +131,47 @@ impl<'a> Router<'a> {
                     .plan(&machine, &sites, Evidence::Records(&front.instances), time)
             }
             None if now < self.asks_from => return Task::Wait,
-            None => self.routes.plan(
-                &machine,
-                &sites,
-                Evidence::Answers(&ask_all(&sites, |id| self.ask(id)).await),
-                now,
-            ),
+            None => {
+                let answers = ask_all(&sites, |id| self.ask(id)).await;
+                self.routes
+                    .plan(&machine, &sites, Evidence::Answers(&answers), now)
+            }
         };
         self.registry
             .own_conditions()
             .read(|conditions| routes.note_checks(conditions));
         if routes != self.routes {
-            match self.names.map(|files| files.routes().write(&routes)) {
-                Some(Err(error)) => tracing::error!(%error, "cannot write the routes of the front"),
-                _ => self.routes = routes,
-            }
+            self.publish_routes(routes);
         }
         if self.routes.is_open(boot_time()) {
             Task::Serve(sites)
         } else {
             Task::Wait
         }
+    }
+
+    /// Takes the sites from current records. The members that have had instances stay among their
+    /// machines, so that they are also asked during an outage.
+    fn update_sites(&mut self, front: &Arc<Front>) {
+        let mut sites = front.sites();
+        let earlier = self.sites.iter().flat_map(|sites| &sites.machines);
+        let members = earlier.filter(|id| self.cluster.access_list.address(id).is_some());
+        sites
+            .machines
+            .extend(members.chain([&self.cluster.machine]).cloned());
+        self.sites = Some(Arc::new(sites));
+        self.source = Arc::clone(front);
+    }
+
+    /// Writes the routes for Caddy. If that fails, the previous routes stay in effect.
+    fn publish_routes(&mut self, routes: Routes) {
+        if let Some(files) = self.names
+            && let Err(error) = files.routes().write(&routes)
+        {
+            tracing::error!(%error, "cannot write the routes of the front");
+            return;
+        }
+        self.routes = routes;
     }
 
     /// Asks a machine for its instances. The certificate of the cluster's port identifies the

@@ -1,4 +1,7 @@
 //! The loop of the leader: watch the records, make a plan, commit it.
+//!
+//! The *mirror* is the leader's snapshot of the records, which a watch keeps current. The leader
+//! waits until the mirror shows what it has committed, so that no decision is made twice.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -85,7 +88,8 @@ impl Leader<'_> {
         reconcile_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.observe().await?;
-            if self.prepare().await? {
+            let must_begin_again = self.prepare().await?;
+            if must_begin_again {
                 continue;
             }
             let plan = self.schedule().await?;
@@ -115,12 +119,16 @@ impl Leader<'_> {
     /// and the units that return to their machines. Returns whether the round must begin again.
     async fn prepare(&mut self) -> Result<bool, EndReason> {
         if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
-            if !self.advance(Stage::Abandon).await? {
+            // Restored records may show an old deployment or drain as running. Cancel all such
+            // operations first, and begin the epoch in a round that cancels nothing.
+            let has_cancelled = self.advance(Stage::Abandon).await?;
+            if !has_cancelled {
                 Box::pin(self.begin_epoch(epoch)).await?;
             }
             return Ok(true);
         }
-        if self.advance(Stage::Machines).await? {
+        let has_written = self.advance(Stage::Machines).await?;
+        if has_written {
             return Ok(true);
         }
         self.check_unresponsive().await;
@@ -192,7 +200,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Asks the machines about needs that no unit had before, and gives them a moment to answer.
+    /// Asks the machines whether they have the programs, files and users that no unit has needed
+    /// before, and gives them a moment to answer.
     async fn check_new_needs(&mut self) -> Result<(), EndReason> {
         if !self.options.lists_checks {
             return Ok(());

@@ -109,11 +109,15 @@ pub fn set_status_lines(lines: &[String]) {
     // Limit width and height, because the cursor cannot return to a line that has wrapped or left
     // the screen. With 24 rows, up to 23 lines fit; 30 lines become 22 and "and 8 more".
     let room = usize::from(height.saturating_sub(2));
-    let hidden = (lines.len() > room + 1).then(|| format!("and {} more", lines.len() - room));
-    let shown = lines
-        .iter()
-        .take(room + usize::from(hidden.is_none()))
-        .chain(&hidden);
+    let (fitting, summary) = if lines.len() <= room + 1 {
+        (lines, None)
+    } else {
+        (
+            &lines[..room],
+            Some(format!("and {} more", lines.len() - room)),
+        )
+    };
+    let shown = fitting.iter().chain(&summary);
     let shorten = |line: &String| {
         String::from_iter(
             escape::cell(line)

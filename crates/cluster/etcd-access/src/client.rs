@@ -356,7 +356,8 @@ impl Etcd {
                     }
                     // `Server::call` has replaced the expired token. Retry without a fail-over, and
                     // restart the timeout once, because the login has used some of it.
-                    if error.is_token_expired() && !std::mem::replace(&mut has_new_token, true) {
+                    if error.is_token_expired() && !has_new_token {
+                        has_new_token = true;
                         deadline = Instant::now() + timeouts.call;
                         continue;
                     }

@@ -271,13 +271,15 @@ impl Port {
             _ => Some(Client::Address(client_address)),
         };
         let client = client.map(|client| self.clients.get(client));
-        // connections without a certificate are limited by `pending`
-        let counted = client.as_ref().filter(|_| caller != Caller::Anonymous);
-        let (_counted, refusal) = match counted.map(|client| client.connect()).transpose() {
-            Ok(counted) => (counted, None),
+        // Count the connection against the limit of its user until this function returns. Beyond
+        // the limit, its requests get the `refusal`. `pending` limits anonymous connections.
+        let limited = client.as_ref().filter(|_| caller != Caller::Anonymous);
+        let (_permit, refusal) = match limited.map(|client| client.connect()).transpose() {
+            Ok(permit) => (permit, None),
             Err(reached) => (None, Some(reached)),
         };
         let is_refused = refusal.is_some();
+        // the connection sets this when an application, such as Patroni, logs in to the gateway
         let login = Arc::new(SetOnce::new());
         let connection = Connection {
             services: self.services.clone(),
@@ -293,12 +295,9 @@ impl Port {
             login: login.clone(),
         };
         let mut serve = Box::pin(connection.serve(stream, closing));
-        let slots = match &caller {
-            Caller::Machine(_) => &self.member_slots,
-            _ => &self.user_slots,
-        };
-        // serve an anonymous or refused client only briefly, unless it uses a login of the gateway
-        let Some(owner) = owner.filter(|_| caller != Caller::Anonymous && !is_refused) else {
+        let is_admitted = caller != Caller::Anonymous && !is_refused;
+        let Some(owner) = owner.filter(|_| is_admitted) else {
+            // serve the client only briefly, unless it uses a login of the gateway
             let max_duration = if is_refused {
                 REFUSAL_TIMEOUT
             } else {
@@ -313,6 +312,10 @@ impl Port {
             return serve.await;
         };
         drop(pending);
+        let slots = match &caller {
+            Caller::Machine(_) => &self.member_slots,
+            _ => &self.user_slots,
+        };
         let Ok(_slot) = slots.try_acquire() else {
             tracing::warn!(?caller, %address, "too many connections: closing a new one");
             return;

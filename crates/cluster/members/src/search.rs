@@ -67,6 +67,9 @@ async fn leader_lost(leader: &mut watch::Receiver<Option<MachineId>>) {
 
 impl Search {
     /// Searches whenever it is necessary, and answers other machines that do.
+    ///
+    /// While WireGuard occupies the cluster's UDP port, announcements use the next port. So their
+    /// socket is opened again whenever the private network is enabled or disabled.
     pub(super) async fn run(&mut self) -> Infallible {
         let mut list = self.access_list.subscribe();
         loop {

@@ -93,11 +93,12 @@ impl Inspector {
         let mut running = JoinSet::new();
         loop {
             let next = self.timetable.lock().next_due();
+            // a subject is due when it is new in a list, or when its time has come
             let due = tokio::select! {
                 never = &mut publisher, if shared.is_some() => return never,
                 never = &mut machine => return never,
-                list = shared_list.changed() => replace(&mut shared, list),
-                list = own_list.changed() => replace(&mut own, list),
+                list = shared_list.changed() => update_list(&mut shared, list),
+                list = own_list.changed() => update_list(&mut own, list),
                 () = sleep_until(next) => self.timetable.lock().take_due(),
                 () = self.rescheduled.notified() => continue,
                 Some(_) = running.join_next() => continue,
@@ -190,7 +191,9 @@ impl Inspector {
             _ => Condition::unknown("cannot be checked by this release"),
         };
         let mut timetable = self.timetable.lock();
-        if timetable.note_result(&subject, &condition, began) {
+        // drop the result if a later check has overtaken it, or the subject is no longer wanted
+        let is_current = timetable.note_result(&subject, &condition, began);
+        if is_current {
             self.registry.own_conditions().set(subject, condition);
             self.rescheduled.notify_one();
         }
@@ -198,7 +201,7 @@ impl Inspector {
 }
 
 /// Replaces a list, and returns the subjects that are new in it.
-fn replace(list: &mut Option<Checks>, next: Option<Checks>) -> BTreeSet<Subject> {
+fn update_list(list: &mut Option<Checks>, next: Option<Checks>) -> BTreeSet<Subject> {
     let previous = std::mem::replace(list, next).unwrap_or_default();
     list.iter()
         .flat_map(|list| list.subjects.difference(&previous.subjects))

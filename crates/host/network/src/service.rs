@@ -93,25 +93,34 @@ struct Service {
     reported: NetworkState,
 }
 
-/// What WireGuard's peers depend on: the index of the interface, the mesh, the holders of
-/// addresses, and the state of each path.
-type TunnelInputs = (u32, Mesh, Holders, Vec<PathState>);
+/// What WireGuard's peers depend on.
+#[derive(PartialEq)]
+struct TunnelInputs {
+    interface_index: u32,
+    mesh: Mesh,
+    /// The machines that have the floating addresses of units.
+    holders: Holders,
+    /// The state of the path to each other member.
+    paths: Vec<PathState>,
+}
 
 impl Service {
+    /// Loads the packet filter, sets up the tunnels, and reports the result to fleetd.
+    ///
+    /// A *collision* is a route of the machine that overlaps the network's range, such as a VPN's
+    /// route to 10.213.5.0/24 with the range 10.213.0.0/16. It is reported as a problem, and keeps
+    /// the machine from connecting for the first time.
     async fn reconcile(
         &mut self,
         files: NetworkFiles,
         mesh: &Mesh,
         filter: &mut PacketFilter,
     ) -> io::Result<()> {
-        // The range is the addresses of the network. Another route of the machine that overlaps it
-        // is a collision.
         let has_used = files.used_range().read().ok().flatten() == Some(mesh.network.range);
         let collision = link::collision(mesh, has_used)?;
         // a route that appears later does not end a network that works
         let owns_range = collision.is_none() || has_used;
-        // do not filter the packets of a colliding route: the administrator may be connected over
-        // it
+        // the filter spares a colliding route, over which the administrator may be connected
         let filtered = filter.reconcile(files, mesh, collision.is_some()).await;
         let ports = filtered.as_ref().ok().cloned();
         let connected = if owns_range {
@@ -154,7 +163,12 @@ impl Service {
         }
         let holders = files.holders().read()?.unwrap_or_default();
         let states = Vec::from_iter(mesh.others.keys().map(|it| self.paths.to(it)));
-        let inputs = (index, mesh.clone(), holders.clone(), states);
+        let inputs = TunnelInputs {
+            interface_index: index,
+            mesh: mesh.clone(),
+            holders: holders.clone(),
+            paths: states,
+        };
         let is_up_to_date = self.compared.as_ref().is_some_and(|(known, compared_at)| {
             *known == inputs && compared_at.elapsed() < TUNNEL_CHECK_INTERVAL
         });

@@ -36,12 +36,12 @@ impl Volumes {
             let found = self.select(&cluster, &volume, wanted)?;
             texts.push(found.as_ref().map_or("without data".to_owned(), describe));
             let base = found.as_ref().and_then(|found| found.state);
-            let upkeep = found.map_or(Upkeep::PrepareEmpty, |found| {
-                Upkeep::Prepare(found.location)
-            });
-            sources.extend(
-                prepared(Task::Upkeep(volume, upkeep).run().await?).map(|source| (source, base)),
-            );
+            let upkeep = match found {
+                Some(found) => Upkeep::Prepare(found.location),
+                None => Upkeep::PrepareEmpty,
+            };
+            let reports = Task::Upkeep(volume, upkeep).run().await?;
+            sources.extend(prepared(reports).map(|source| (source, base)));
         }
         self.keep_backups(&subject.unit, self.holds(subject))
             .await?;
@@ -61,12 +61,6 @@ impl Volumes {
         volume: &Volume,
         wanted: WantedData<'_>,
     ) -> Result<Option<Found>> {
-        // The states come newest first. If this machine's newest is its directory, `own_directory`
-        // describes it instead, from the machine's own notes.
-        let mut all = find_states(cluster, &volume.name).into_iter();
-        let newest = all
-            .find(|found| found.machine == self.machine)
-            .filter(|found| found.location != Location::Directory);
         Ok(match wanted {
             WantedData::Empty => None,
             WantedData::SetAside(paths) => {
@@ -84,8 +78,20 @@ impl Volumes {
             WantedData::Directory if has_entries(&Place::find(volume)?.directory) => {
                 Some(self.own_directory(&volume.name))
             }
-            _ => newest.or_else(|| Some(self.own_directory(&volume.name))),
+            WantedData::Directory | WantedData::Newest => {
+                Some(self.newest_own_state(cluster, &volume.name))
+            }
         })
+    }
+
+    /// Returns the newest state that the records list on this machine, or else its directory.
+    fn newest_own_state(&self, cluster: &Cluster, name: &VolumeName) -> Found {
+        let mut newest_first = find_states(cluster, name).into_iter();
+        match newest_first.find(|found| found.machine == self.machine) {
+            Some(found) if found.location != Location::Directory => found,
+            // describe the directory from the machine's own ledger instead of the records
+            _ => self.own_directory(name),
+        }
     }
 
     /// Returns the path at which this machine has set all writes of a generation aside, for each volume.

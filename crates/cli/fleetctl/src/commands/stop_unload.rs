@@ -84,7 +84,8 @@ pub(crate) async fn run(
         .into_iter()
         .partition(|unit| goal == Goal::Stopped && runs_while_loaded(unit));
     let changes = Vec::from_iter(others.into_iter().filter_map(|unit| change(goal, unit)));
-    // stop the activated services last, or a socket among the arguments could start them again
+    // A service that its socket has activated is `loaded` already, so only an order stops it. Give
+    // the orders last, or a socket among the arguments could start the service again.
     let mut failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
     let names = activated.iter().map(|unit| unit.name.clone()).collect();
     failed.extend(give_order(client, Verb::Stop, names, &options.blocking).await?);
@@ -104,8 +105,8 @@ pub(crate) async fn run(
 fn runs_while_loaded(unit: &UnitStatus) -> bool {
     let is_loaded = unit.desired_state == DesiredState::Loaded;
     let mut states = unit.states.iter();
-    is_activated(unit)
-        || unit.global && is_loaded && states.any(|state| state.active_state().is_up())
+    let is_up_anywhere = states.any(|state| state.active_state().is_up());
+    is_activated(unit) || (unit.global && is_loaded && is_up_anywhere)
 }
 
 /// The status of the units that the cluster has, and a watch on them. `None` if it has none.
@@ -132,8 +133,8 @@ fn report_unstoppable(units: &[UnitStatus]) -> bool {
     let mut any = false;
     for unit in units {
         let name = &unit.name;
-        if let Some(state) = outcome::on_previous_machine(unit)
-            .filter(|_| unit.desired_state == DesiredState::Loaded)
+        if unit.desired_state == DesiredState::Loaded
+            && let Some(state) = outcome::on_previous_machine(unit)
         {
             let state = state.describe(crate::wait::name);
             output::eprint(&format!(

@@ -112,14 +112,17 @@ fn is_executable(tree: &LocalTree, path: &str) -> bool {
 /// the process would still be in the directory of the old version.
 fn about_working_directory<'a>(file: &UnitFile, uses: &[Use<'a>]) -> Option<Finding<'a>> {
     let mode = file.values(SECTION, "UpdateMode").last().map(str::trim);
+    if mode != Some("reload") {
+        return None;
+    }
     let found = uses
         .iter()
-        .find(|used| used.option.name == "WorkingDirectory");
+        .find(|used| used.option.name == "WorkingDirectory")?;
     let message = format!(
         "with UpdateMode=reload, the working directory keeps the previous files; use paths that \
          begin with {DIRECTORY}/%N"
     );
-    Some((found.filter(|_| mode == Some("reload"))?.option, message))
+    Some((found.option, message))
 }
 
 /// The machines that may get a unit, as far as their processors are known.
@@ -136,6 +139,14 @@ pub(crate) fn possible_machines<'a>(
             && requirements.selector.matches(&machine.metadata)
     };
     machines.iter().filter(is_possible).collect()
+}
+
+/// Programs of which each machine must be able to run at least one.
+struct Alternatives<'a> {
+    /// The option at which a mismatch is reported.
+    option: &'a UnitOption,
+    /// The path of each program, and the processor that it is built for.
+    programs: Vec<(String, &'static str)>,
 }
 
 /// Warns of programs that are built for another processor than one of the `machines` has.
@@ -155,15 +166,21 @@ fn about_processors<'a>(
     let named = uses.iter().filter_map(|used| {
         let (path, _) = tree.manifest.resolve(used.path()?)?;
         let target = target_of(&path)?;
-        Some((used.option, vec![(path, target)]))
+        Some(Alternatives {
+            option: used.option,
+            programs: vec![(path, target)],
+        })
     });
     let mut choices: Vec<_> = named.collect();
     if choices.is_empty() {
         let executable = tree.types.keys().filter(|path| is_executable(tree, path));
         let programs = executable.filter_map(|path| Some((path.clone(), target_of(path)?)));
-        choices.push((files_option, programs.collect()));
+        choices.push(Alternatives {
+            option: files_option,
+            programs: programs.collect(),
+        });
     }
-    let finding = |(option, programs): (&'a UnitOption, Vec<(String, &str)>)| {
+    let finding = |Alternatives { option, programs }: Alternatives<'a>| {
         let (path, target) = programs.first()?;
         let machine = machines.iter().find(|machine| {
             let mut targets = programs.iter().map(|(_, target)| target);

@@ -17,8 +17,10 @@ use unit_directory::{FileKind, SourceFile, Variables, placeholders};
 #[derive(Clone, Default)]
 pub struct Comments {
     lines: Vec<Line>,
-    /// The variables without their comments, and with them.
-    readings: [Variables; 2],
+    /// The variables as this release reads them.
+    without_comments: Variables,
+    /// The variables as 1.2.0 has read them.
+    with_comments: Variables,
     /// The credentials that use them, with their placeholders.
     credentials: Vec<SourceFile>,
 }
@@ -45,7 +47,8 @@ impl Comments {
         }
         Ok(Comments {
             lines,
-            readings: [variables.clone(), with_comments],
+            without_comments: variables.clone(),
+            with_comments,
             credentials: Vec::new(),
         })
     }
@@ -78,6 +81,18 @@ impl Comments {
         if self.is_empty() {
             return Ok(BTreeSet::new());
         }
+        let mut shortened = self.shortened_in_units(client, set).await?;
+        shortened.extend(self.shortened_in_credentials(client, set, known).await);
+        let error = |Line { place, name, .. }: &Line| {
+            format!(
+                "{place}: error: the comment would shorten the value of {name} that the set has; put the value in quotes"
+            )
+        };
+        Ok(shortened.into_iter().map(error).collect())
+    }
+
+    /// Returns the lines whose value, with its comment, is in a stored unit file of the set.
+    async fn shortened_in_units(&self, client: &Client, set: &str) -> anyhow::Result<Vec<&Line>> {
         let summaries = client.unit_summaries().await?.into_iter();
         let own = BTreeSet::from_iter(
             summaries
@@ -87,11 +102,19 @@ impl Comments {
         let mut units = client.units().await?;
         units.retain(|unit| own.contains(&unit.name));
         let options = || units.iter().flat_map(|unit| &unit.options);
-        let mut shortened = Vec::from_iter(
-            self.lines
-                .iter()
-                .filter(|line| options().any(|option| option.value.contains(&line.whole))),
-        );
+        let is_stored = |line: &&Line| options().any(|option| option.value.contains(&line.whole));
+        Ok(self.lines.iter().filter(is_stored).collect())
+    }
+
+    /// Returns the lines whose value, with its comment, is in a stored credential. The cluster
+    /// never returns a credential, so both readings are compared with it in dry runs.
+    async fn shortened_in_credentials(
+        &self,
+        client: &Client,
+        set: &str,
+        known: &VariableNames,
+    ) -> Vec<&Line> {
+        let mut shortened = Vec::new();
         // ignore an error: a cluster without certificates has no credentials
         let stored = client.credentials().await.unwrap_or_default();
         for file in &self.credentials {
@@ -108,6 +131,15 @@ impl Comments {
                 let compared = client.set_credential(&name, &file.content, dry_run).await;
                 Some(compared.ok()?.changed)
             };
+            let would_change = differs(&self.without_comments).await == Some(true);
+            if !would_change {
+                continue;
+            }
+            let is_stored_with_comment = differs(&self.with_comments).await == Some(false);
+            if is_stored_with_comment {
+                shortened.extend(self.lines_of(file));
+                continue;
+            }
             // If neither reading matches, the credential has changed elsewhere too, and the old
             // value is unknown. Then warn if the set remembers no variables: it may have been
             // applied with 1.2.0.
@@ -116,15 +148,7 @@ impl Comments {
                 && stored
                     .iter()
                     .any(|credential| credential.name == name && credential.set == set);
-            let [short, whole] = &self.readings;
-            let would_change = differs(short).await == Some(true);
-            if !would_change {
-                continue;
-            }
-            let is_stored_with_comment = differs(whole).await == Some(false);
-            if is_stored_with_comment {
-                shortened.extend(self.lines_of(file));
-            } else if may_be_of_1_2 {
+            if may_be_of_1_2 {
                 for Line { place, name, .. } in self.lines_of(file) {
                     warnings::warn(&WarningKind::VariableSyntax.says(format!(
 "{place}: if the set was applied with 1.2.0, the comment was a part of {name}; \
@@ -132,11 +156,6 @@ impl Comments {
                 }
             }
         }
-        let error = |Line { place, name, .. }: &Line| {
-            format!(
-                "{place}: error: the comment would shorten the value of {name} that the set has; put the value in quotes"
-            )
-        };
-        Ok(shortened.into_iter().map(error).collect())
+        shortened
     }
 }

@@ -1,8 +1,11 @@
 //! fleetd's receipts of the unit files that it has written.
 //!
-//! A file without a receipt is the machine's own, and fleetd never touches it. So that the receipts do
-//! not get lost with `/var/lib/fleet`, each has a copy beside the unit files. A new agent restores the
-//! missing ones. Without them, the units would run on, although no machine reports them.
+//! A *receipt* is a file with the name of a unit that contains the hash of its unit file. A unit
+//! file without a receipt is the machine's own, and fleetd never touches it.
+//!
+//! If the receipts were lost with `/var/lib/fleet`, the units would keep running, and no machine
+//! would report them. So each receipt has a copy beside the unit files, from which a new agent
+//! restores it. A *mark* is a file that notes how far fleetd has taken a unit since the boot.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -144,7 +144,11 @@ impl Upload<'_> {
             return self.store_copies();
         }
         let flushed = self.flush()?;
-        if self.has_running_units() && self.first_pass(flushed)? >= SHORT_FREEZE {
+        if !self.has_running_units() {
+            return self.store_in_place(flushed);
+        }
+        let expected_freeze = self.first_pass(flushed)?;
+        if expected_freeze >= SHORT_FREEZE {
             // time a second pass, which takes about as long as the frozen pass would
             let started = Instant::now();
             self.pass(None)?;
@@ -239,6 +243,8 @@ impl Upload<'_> {
         stored
     }
 
+    /// Runs `restic backup`, and makes its snapshot the parent of the next pass. With `frozen`, it
+    /// fails when the freeze has reached its time limit.
     fn pass(&mut self, frozen: Option<&Frozen>) -> Result<Stored> {
         let mut options = self.options.clone();
         options.push(
@@ -260,6 +266,10 @@ impl Upload<'_> {
 
     /// Writes the volumes to the disk. Returns a time after which all writes show in the times of
     /// inodes.
+    ///
+    /// A write through `mmap` changes the time of a file only if its page was clean. The flush
+    /// cleans all pages, so the first write after it shows, but further writes may not. Each file
+    /// that has changed since the flush must therefore be read again during the freeze.
     fn flush(&self) -> Result<Duration> {
         let time = unix_time().saturating_sub(TIME_GRANULARITY);
         self.places

@@ -69,18 +69,24 @@ pub enum Step {
     Finish,
 }
 
-/// Returns the next step.
+/// Returns the next step. The guard closes a unit or volume when its orderly stop has ended or is
+/// overdue, and finishes only after that.
 pub fn decide(revoked: Revoked) -> Step {
-    let is_late = revoked.elapsed >= revoked.stop_time;
-    let has_stopped = !revoked.is_stopping && !revoked.has_processes;
     let is_harmless = revoked.is_closed && !revoked.has_processes;
-    if !is_harmless && (is_late || has_stopped) {
-        Step::Close
-    } else if has_stopped {
-        Step::Finish
-    } else {
+    if is_harmless {
         // wait even for a stop that has nothing left to end: if systemd handles it late, it hits
         // the next start
+        return if revoked.is_stopping {
+            Step::Wait
+        } else {
+            Step::Finish
+        };
+    }
+    let is_overdue = revoked.elapsed >= revoked.stop_time;
+    let has_stopped = !revoked.is_stopping && !revoked.has_processes;
+    if is_overdue || has_stopped {
+        Step::Close
+    } else {
         Step::Wait
     }
 }

@@ -11,7 +11,7 @@ use unitfile::{UnitFile, UnitName, expand_specifiers};
 use crate::environment::assignments;
 use crate::{Invocation, Quadlet};
 
-/// The programs and their commands that leave the processes of a container to a daemon, or to a scope.
+/// The programs whose containers run below a daemon or in a scope, outside of the calling unit.
 const PROGRAMS: [&str; 5] = [
     "docker",
     "docker-compose",
@@ -19,6 +19,7 @@ const PROGRAMS: [&str; 5] = [
     "podman",
     "podman-compose",
 ];
+/// Their subcommands that start containers.
 const COMMANDS: [&str; 5] = ["run", "start", "compose", "play", "up"];
 
 /// With one of these variables, programs or options, a command may reach the engine of another machine.
@@ -105,8 +106,10 @@ fn split_script(script: &str) -> Vec<String> {
             _ if depth > 0 => {}
             ';' | '&' | '|' if quote.is_none() => commands.push(std::mem::take(&mut command)),
             _ => {
-                if quote.take_if(|open| *open == char).is_none() && "\"'".contains(char) {
-                    quote.get_or_insert(char);
+                if quote == Some(char) {
+                    quote = None;
+                } else if quote.is_none() && matches!(char, '"' | '\'') {
+                    quote = Some(char);
                 }
                 command.push(char);
             }
@@ -148,40 +151,58 @@ fn may_be_remote(line: &str, file: &UnitFile) -> bool {
 /// the container resolves the cluster's DNS names. `None` if no command changes. podman needs no
 /// option: it takes the name servers from the service's resolv.conf.
 pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
-    let with_option = |line: &str| {
-        let conflicts_with_dns = |(option, value): (&str, &str)| {
-            // a variable may stand for any network
-            let is_special = value == "none" || value.contains([':', '$']);
-            ["--dns", "--pod"].contains(&option) || (option == "--network" && is_special)
-        };
-        let invocations = Invocation::in_command(&with_variables(line, file));
-        // after the prefix `:`, systemd expands no variables
-        let prefixes = line.split(['/', ' ']).next().unwrap_or_default();
-        let stays_unchanged = line.contains(PODMAN_VARIABLE)
-            || prefixes.contains(':')
-            || may_be_remote(line, file)
-            || commands(line, file)
-                .iter()
-                .any(|words| may_hide_options(words))
-            || invocations
-                .iter()
-                .any(|invocation| invocation.options().any(conflicts_with_dns));
-        let (mut adapted, mut follows_docker) = (String::new(), false);
-        for piece in line.split_inclusive(char::is_whitespace) {
-            adapted += piece;
-            match piece.trim() {
-                "" | "\\" | "container" => {}
-                "run" if std::mem::take(&mut follows_docker) && !stays_unchanged => {
-                    adapted += &format!("${PODMAN_VARIABLE} ")
-                }
-                word => follows_docker = word.ends_with("docker"),
-            }
-        }
-        adapted
-    };
     let lines = start_commands(file);
-    let adapted = Vec::from_iter(lines.iter().map(|line| with_option(line)));
+    let adapted = Vec::from_iter(lines.iter().map(|&line| {
+        if accepts_dns_options(line, file) {
+            with_dns_options(line)
+        } else {
+            line.to_owned()
+        }
+    }));
     (adapted != lines).then_some(adapted)
+}
+
+/// Whether a command line lacks `$FLEET_DNS_OPTIONS`, and would still work with it.
+fn accepts_dns_options(line: &str, file: &UnitFile) -> bool {
+    // after the prefix `:`, systemd expands no variables
+    let prefixes = line.split(['/', ' ']).next().unwrap_or_default();
+    if line.contains(PODMAN_VARIABLE) || prefixes.contains(':') || may_be_remote(line, file) {
+        return false;
+    }
+    if commands(line, file)
+        .iter()
+        .any(|words| may_hide_options(words))
+    {
+        return false;
+    }
+    let conflicts_with_dns = |(option, value): (&str, &str)| match option {
+        "--dns" | "--pod" => true,
+        // `none`, a mode such as `container:NAME`, or a variable that may stand for either
+        "--network" => value == "none" || value.contains([':', '$']),
+        _ => false,
+    };
+    let invocations = Invocation::in_command(&with_variables(line, file));
+    !invocations
+        .iter()
+        .any(|invocation| invocation.options().any(conflicts_with_dns))
+}
+
+/// Inserts `$FLEET_DNS_OPTIONS` after each `docker run` and `docker container run`.
+fn with_dns_options(line: &str) -> String {
+    let mut adapted = String::new();
+    let mut follows_docker = false;
+    for piece in line.split_inclusive(char::is_whitespace) {
+        adapted += piece;
+        let word = piece.trim();
+        if matches!(word, "" | "\\" | "container") {
+            continue;
+        }
+        if word == "run" && follows_docker {
+            adapted += &format!("${PODMAN_VARIABLE} ");
+        }
+        follows_docker = word.ends_with("docker");
+    }
+    adapted
 }
 
 /// Whether a variable from an environment file stands among the options, as in
@@ -192,14 +213,15 @@ fn may_hide_options(words: &[String]) -> bool {
     others.any(|word| word.starts_with('$') && !word.contains(['{', ':', '=', '/']))
 }
 
+/// The values of `ExecStart=` after the last empty one, which resets the list.
 fn start_commands(file: &UnitFile) -> Vec<&str> {
     let lines = Vec::from_iter(file.values("Service", "ExecStart"));
     let since_reset = lines.rsplit(|line| line.trim().is_empty()).next();
     since_reset.unwrap_or_default().to_vec()
 }
 
-/// Replaces the variables that `Environment=` sets. The later assignment counts, and of two names that
-/// begin alike, the longer one.
+/// Replaces the variables that `Environment=` sets. The last assignment of a name counts. Longer
+/// names are replaced first, so that `$DB_HOST` is not read as `$DB` followed by `_HOST`.
 fn with_variables(line: &str, file: &UnitFile) -> String {
     let all = file.values("Service", "Environment").flat_map(assignments);
     let mut all = Vec::from_iter(all);
@@ -214,6 +236,8 @@ fn with_variables(line: &str, file: &UnitFile) -> String {
     })
 }
 
+/// Returns the position and name of the first word that is one of `PROGRAMS`, such as
+/// `-/usr/bin/docker`.
 fn find_program(words: &[String]) -> Option<(usize, &'static str)> {
     words.iter().enumerate().find_map(|(position, word)| {
         let name = word.rsplit('/').next()?;

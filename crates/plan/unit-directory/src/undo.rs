@@ -86,6 +86,47 @@ impl Undo {
         };
         Undo { described, files }
     }
+
+    /// Gives the earlier files the `present` version of each credential. Adds a note if the unit
+    /// `name` then does not change at all.
+    fn keep_credentials(
+        &mut self,
+        name: &UnitName,
+        present: &BTreeMap<String, String>,
+    ) -> Result<(), UndoError> {
+        for (_, file) in &mut self.files {
+            for used in used_credentials(file) {
+                if !present.contains_key(&used.name) {
+                    return Err(UndoError::NoCredential(used.name));
+                }
+            }
+            *file = with_credential_versions(file, present);
+        }
+        let is_unchanged = self.files.iter().any(|(unit, file)| {
+            unit == name.as_str() && file.hash().to_string() == self.described.present.hash
+        });
+        if is_unchanged {
+            let note = "That version differs only in its credentials; --to names an earlier one";
+            self.described.warnings.push(Warning::note(note.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Warns of the credentials of which the earlier files name another version than `present`.
+    fn warn_of_returning_credentials(&mut self, present: &BTreeMap<String, String>) {
+        let mut returning = BTreeSet::new();
+        for (_, file) in &self.files {
+            for used in used_credentials(file) {
+                if let Some((name, version)) = present.get_key_value(&used.name)
+                    && used.version.is_some_and(|earlier| earlier != *version)
+                {
+                    returning.insert(name.as_str());
+                }
+            }
+        }
+        let warning = returning_credentials(returning);
+        self.described.warnings.extend(warning);
+    }
 }
 
 impl ServiceHistory {
@@ -96,8 +137,10 @@ impl ServiceHistory {
     pub fn undo(mut self, name: &UnitName, request: &UnitUndoRequest) -> Result<Undo, UndoError> {
         let units = std::mem::take(&mut self.units).into_iter();
         let histories = Vec::from_iter(units.filter_map(|(name, all)| History::new(name, all)));
+        if histories.is_empty() {
+            return Err(UndoError::NoSuchUnit);
+        }
         let mut undo = match request.to.as_str() {
-            _ if histories.is_empty() => return Err(UndoError::NoSuchUnit),
             "" => choice::previous(&histories)
                 .ok_or_else(|| UndoError::NoEarlierVersion(name.clone()))?,
             to => self.undo_to(name, to, &histories)?,
@@ -110,45 +153,16 @@ impl ServiceHistory {
         if !request.confirmed.is_empty() && request.confirmed != undo.described.previous.hash {
             return Err(UndoError::NotConfirmed(name.clone()));
         }
-        let present = self.credentials.iter();
-        let present = BTreeMap::from_iter(
-            present.map(|credential| (credential.name.clone(), credential.version.clone())),
-        );
-        // the credentials for which the earlier files name another version than the present one
-        let mut returning = BTreeSet::new();
-        for (_, file) in &mut undo.files {
-            for used in used_credentials(file) {
-                match present.get_key_value(&used.name) {
-                    None if request.keep_credentials => {
-                        return Err(UndoError::NoCredential(used.name));
-                    }
-                    Some((name, version))
-                        if used.version.is_some_and(|in_use| in_use != *version) =>
-                    {
-                        returning.insert(name.as_str());
-                    }
-                    _ => {}
-                }
-            }
-            if request.keep_credentials {
-                *file = with_credential_versions(file, &present);
-            }
-        }
-        let is_present = |(unit, file): &(String, UnitFile)| {
-            unit == name.as_str() && file.hash().to_string() == undo.described.present.hash
-        };
-        let warning = if request.keep_credentials {
-            let is_same = undo.files.iter().any(is_present);
-            is_same.then(|| {
-                Warning::note(
-                    "That version differs only in its credentials; --to names an earlier one"
-                        .to_owned(),
-                )
-            })
+        let versions = self
+            .credentials
+            .iter()
+            .map(|credential| (credential.name.clone(), credential.version.clone()));
+        let present = BTreeMap::from_iter(versions);
+        if request.keep_credentials {
+            undo.keep_credentials(name, &present)?;
         } else {
-            returning_credentials(returning)
-        };
-        undo.described.warnings.extend(warning);
+            undo.warn_of_returning_credentials(&present);
+        }
         Ok(undo)
     }
 

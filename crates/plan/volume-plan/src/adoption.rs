@@ -38,25 +38,44 @@ pub enum Location {
 /// the later generation is newer: the units have used it last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// Nothing is known of its descent. Only such states are ordered by the time of their last use.
+    /// Nothing is known of its descent, so the time of its last use decides.
     Unrelated(u64),
     Known {
         generation: u64,
         snapshot: u64,
     },
-    /// The directory that the units would use without this command.
+    /// The directory that the units would use without this command. An unmanaged volume may have
+    /// one on several machines, which are ordered by the time of their last use.
     Present(u64),
 }
 
 /// Lists the states of a volume, the newest first.
 pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
+    let mut all = ranked_states(cluster, name);
+    all.sort_by(|(one_rank, one), (other_rank, other)| {
+        (other_rank, other.written).cmp(&(one_rank, one.written))
+    });
+    // move the unlabeled directories of 1.3.0 ahead of the states that are older by time
+    let mut ordered: Vec<Found> = Vec::new();
+    for (_, found) in all {
+        let index = ordered
+            .iter()
+            .position(|other| has_moved_after(&found, other));
+        ordered.insert(index.unwrap_or(ordered.len()), found);
+    }
+    ordered
+}
+
+/// Collects the replica, the directory and the directories set aside on each registered machine.
+fn ranked_states(cluster: &Cluster, name: &VolumeName) -> Vec<(Rank, Found)> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
     let origin = records.all.get(name).map(|record| record.origin);
     let rank = |state: Option<State>, time| {
         // The origin tells this volume from one with the same name in another cluster, whose
         // generations are not comparable. A snapshot of 1.3.0 has the origin 0, which matches any.
-        let state =
-            state.filter(|state| origin.is_none_or(|origin| [0, origin].contains(&state.origin)));
+        let is_related =
+            |state: &State| state.origin == 0 || origin.is_none_or(|origin| origin == state.origin);
+        let state = state.filter(is_related);
         state.map_or(Rank::Unrelated(time), |state| Rank::Known {
             generation: state.generation,
             snapshot: state.snapshot,
@@ -86,8 +105,8 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
         let inventory = records.inventories.get(machine);
         let entry = inventory.and_then(|inventory| inventory.volumes.get(name));
         let held = record.filter(|record| record.machine == *machine);
-        let used = entry.filter(|entry| !entry.absent).map(|entry| entry.used);
-        match (held, used) {
+        let last_used = entry.filter(|entry| !entry.absent).map(|entry| entry.used);
+        match (held, last_used) {
             // the holder's valid directory
             (Some(held), _) if !held.lost => add(
                 Rank::Present(0),
@@ -112,18 +131,7 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
             );
         }
     }
-    all.sort_by(|(one_rank, one), (other_rank, other)| {
-        (other_rank, other.written).cmp(&(one_rank, one.written))
-    });
-    // move the unlabeled directories of 1.3.0 ahead of the states that are older by time
-    let mut ordered: Vec<Found> = Vec::new();
-    for (_, found) in all {
-        let index = ordered
-            .iter()
-            .position(|other| has_moved_after(&found, other));
-        ordered.insert(index.unwrap_or(ordered.len()), found);
-    }
-    ordered
+    all
 }
 
 /// Whether `found` is a directory that a move of 1.3.0 has left behind after `other` was current.
@@ -161,8 +169,8 @@ pub fn choose_machine(cluster: &Cluster, names: &[VolumeName]) -> Option<Machine
         .cloned()
 }
 
-/// The machine that gets a backup or an empty directory: the holder, or else one on which the unit can
-/// stay.
+/// Chooses a registered machine for a restored backup or an empty directory: the holder, else the
+/// unit's machine, else the least loaded machine that could run the unit.
 pub fn machine_for_new_data(
     cluster: &Cluster,
     unit: &UnitName,

@@ -9,7 +9,7 @@
 //! *successor* is a machine whose replica may take over from a failed holder.
 
 use model::MachineId;
-use model::volume::{Access, Transfer, VolumeRecord};
+use model::volume::{Access, State, Transfer, VolumeRecord};
 
 use crate::holder::WAYS_OUT;
 use crate::{Copied, Pass, Plan, Pull, Reason, Situation, Source, Step, Succession};
@@ -85,40 +85,42 @@ fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) 
     }
 }
 
-/// Plans how the machine gets a volume that its units need and another machine holds.
-///
-/// A move takes these steps, one per plan:
-///
-/// 1. Announce the transfer in the record.
-/// 2. Pull the live pass.
-/// 3. Announce that it is copied, and wait until the holder releases the volume.
-/// 4. Pull the final pass.
-/// 5. Claim the volume.
-///
-/// If the holder has failed, a successor claims the volume with its replica instead.
+/// Plans how the machine gets a volume that its units need and another machine holds: by a move,
+/// or, if the holder has failed, from a replica.
 fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
-    let (to, holder) = (situation.machine.clone(), record.machine.short());
-    // check the image again, because it may have disappeared since the latest pass
-    let has_place = !record.has_image() || situation.image.is_some();
-    let pass = match situation.copied {
-        // discard a final pass if the record is not released, as when restored records show an
-        // ended generation as in use
-        Copied::Generation(_, Pass::Final) if !record.released || !has_place => None,
-        Copied::Generation(generation, pass) if generation == record.generation => Some(pass),
-        _ => None,
-    };
-    let source = record
-        .size
-        .map_or(Source::Incoming, |size| Source::Replica { size });
-    let larger_size = situation
-        .demand
-        .mode
-        .and_then(|mode| mode.size())
-        .filter(|wanted| record.size.is_some_and(|present| present < *wanted));
-    // writes the transfer into the record; `copied` tells the holder that the live pass is complete
+    if situation.is_after_rollback {
+        // the records were just restored, and a machine with a later generation may correct them
+        return copying(record, None);
+    }
+    if completed_pass(situation, record) == Some(Pass::Final) {
+        let base = Some(record.lineage().tip());
+        return claim(situation, record, Reason::Copy, base);
+    }
+    let is_successor = *situation.succession == Succession::Successor(record.generation);
+    if is_successor && !lacks_image(situation, record) {
+        return claim(situation, record, Reason::Failover, situation.replica);
+    }
+    if *situation.succession != Succession::HolderOnline {
+        return wait_without_holder(situation, record);
+    }
+    if let Some(failure) = record.failures.get(situation.machine) {
+        return without_access(format!("cannot copy it: {}", failure.problem), None);
+    }
+    continue_move(situation, record)
+}
+
+/// Plans the next step of a move. If m1 is the holder and m2 is this machine:
+///
+/// 1. m2 announces the transfer in the record, and pulls the live pass.
+/// 2. m2 marks the transfer as `copied`. m1 then stops the units, and releases the volume.
+/// 3. m2 pulls the final pass, after which `acquire` claims the volume.
+fn continue_move(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
+    // the units here may ask for a larger image, to which the holder must grow its own
+    let wanted_size = situation.demand.mode.and_then(|mode| mode.size());
+    let larger_size = wanted_size.filter(|wanted| record.size.is_some_and(|size| size < *wanted));
     let announce = |copied| {
         let transfer = Some(Transfer {
-            to: to.clone(),
+            to: situation.machine.clone(),
             copied,
             size: larger_size,
         });
@@ -127,55 +129,91 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
             ..record.clone()
         })
     };
-    let transfer = record
-        .transfer
-        .as_ref()
-        .filter(|transfer| transfer.to == to);
-    let claim = |reason, base| {
-        let custody = situation
-            .custody
-            .claiming(source, base, Some(record), situation.now);
-        Some(Step::Note(custody.because(reason)))
+    let transfer = record.transfer.as_ref();
+    let Some(transfer) = transfer.filter(|transfer| transfer.to == *situation.machine) else {
+        return copying(record, Some(announce(false)));
     };
-    let mut reason = format!("copying it from machine {holder}");
-    let succession = situation.succession;
-    let step = match (transfer, pass) {
-        // the records were just restored, and a machine with a later generation may correct them
-        _ if situation.is_after_rollback => None,
-        (_, Some(Pass::Final)) => claim(Reason::Copy, Some(record.lineage().tip())),
-        _ if has_place && *succession == Succession::Successor(record.generation) => {
-            claim(Reason::Failover, situation.replica)
-        }
-        _ if *succession != Succession::HolderOnline => {
-            let newest = succession.newer_replica();
-            reason = match newest.map(MachineId::short) {
-                Some(newest) => format!("copying the newest replica from machine {newest}"),
-                None if *succession == Succession::Unknown => {
-                    format!("checking whether it can take over from machine {holder}")
-                }
-                None if record.lost => format!("machine {holder} has lost it; {WAYS_OUT}"),
-                None => format!("its machine {holder} is offline; {WAYS_OUT}"),
-            };
-            // pull all the same, because even a failed pass reports what the replica has
-            record
-                .size
-                .map(|_| Step::Pull(pull_through(newest, record, Pass::Live)))
-        }
-        _ if record.failures.contains_key(&to) => {
-            reason = format!("cannot copy it: {}", record.failures[&to].problem);
-            None
-        }
-        (None, _) => Some(announce(false)),
-        (Some(transfer), _) if transfer.size < larger_size => Some(announce(transfer.copied)),
-        _ if record.released => Some(pull(situation, record, Pass::Final)),
-        (_, None) => Some(pull(situation, record, Pass::Live)),
-        (Some(transfer), Some(Pass::Live)) if !transfer.copied => Some(announce(true)),
-        (Some(_), Some(Pass::Live)) => {
-            reason = format!("waiting until its units have stopped on machine {holder}");
-            let is_replicated = record.has_image();
-            is_replicated.then(|| pull(situation, record, Pass::Live))
-        }
+    let step = if transfer.size < larger_size {
+        announce(transfer.copied)
+    } else if record.released {
+        pull(situation, record, Pass::Final)
+    } else if completed_pass(situation, record).is_none() {
+        pull(situation, record, Pass::Live)
+    } else if !transfer.copied {
+        announce(true)
+    } else {
+        return wait_for_release(situation, record);
     };
+    copying(record, Some(step))
+}
+
+/// Waits for the holder's units to stop. A replicated volume keeps receiving their writes.
+fn wait_for_release(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
+    let holder = record.machine.short();
+    let reason = format!("waiting until its units have stopped on machine {holder}");
+    let step = record
+        .has_image()
+        .then(|| pull(situation, record, Pass::Live));
+    without_access(reason, step)
+}
+
+/// Plans for a machine that can neither copy from the holder nor take over with its own replica.
+fn wait_without_holder(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
+    let holder = record.machine.short();
+    let newest = situation.succession.newer_replica();
+    let reason = match newest.map(MachineId::short) {
+        Some(newest) => format!("copying the newest replica from machine {newest}"),
+        None if *situation.succession == Succession::Unknown => {
+            format!("checking whether it can take over from machine {holder}")
+        }
+        None if record.lost => format!("machine {holder} has lost it; {WAYS_OUT}"),
+        None => format!("its machine {holder} is offline; {WAYS_OUT}"),
+    };
+    // pull even from an offline holder, because a failed pass still reports what the replica has
+    let step = record
+        .has_image()
+        .then(|| Step::Pull(pull_through(newest, record, Pass::Live)));
+    without_access(reason, step)
+}
+
+/// The latest pass that has succeeded for the record's generation, if its result is still valid.
+fn completed_pass(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Pass> {
+    let Copied::Generation(generation, pass) = situation.copied else {
+        return None;
+    };
+    // After a final pass, restored records may show the generation as in use again, or the image
+    // may have disappeared.
+    let is_void = pass == Pass::Final && (!record.released || lacks_image(situation, record));
+    (generation == record.generation && !is_void).then_some(pass)
+}
+
+fn lacks_image(situation: &Situation<'_>, record: &VolumeRecord) -> bool {
+    record.has_image() && situation.image.is_none()
+}
+
+/// Claims the next generation with this machine's copy, whose data has the state `base`.
+fn claim(
+    situation: &Situation<'_>,
+    record: &VolumeRecord,
+    reason: Reason,
+    base: Option<State>,
+) -> Plan {
+    let source = record
+        .size
+        .map_or(Source::Incoming, |size| Source::Replica { size });
+    let custody = situation
+        .custody
+        .claiming(source, base, Some(record), situation.now);
+    copying(record, Some(Step::Note(custody.because(reason))))
+}
+
+/// A plan in which the units wait for the copy from the holder.
+fn copying(record: &VolumeRecord, step: Option<Step>) -> Plan {
+    let holder = record.machine.short();
+    without_access(format!("copying it from machine {holder}"), step)
+}
+
+fn without_access(reason: String, step: Option<Step>) -> Plan {
     Plan {
         access: Some(Access::Revoked(reason)),
         step,

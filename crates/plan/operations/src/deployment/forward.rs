@@ -3,6 +3,10 @@
 //! A *group* is the services of a deployment that change at the same time. Its *predecessors* are
 //! the pruned units that must stop before it starts, as in a rename. If a new service fails, it may
 //! get a *second attempt*, for which the pruned services on its machines are stopped too.
+//!
+//! A group passes through `Waiting` (for earlier groups), `TakingOver` (its predecessors stop),
+//! `Starting` (its records are written) and `Checking` (until its units have settled). A second
+//! attempt returns from `Checking` to `TakingOver`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +15,7 @@ use std::time::Duration;
 use model::deployment::{Action, DeployedUnit, Failure, GroupState};
 use model::requirements::UpdatePolicy;
 use model::rollout::{Pause, TargetUpdate};
-use model::{DesiredState, Kind, MachineId, Progress, Rollout};
+use model::{DesiredState, Kind, MachineId, Progress, Rollout, Unit};
 use unitfile::{UnitName, UnitType};
 
 use super::converge::{Direction, Goal, first_target};
@@ -63,12 +67,22 @@ impl<'a> Run<'a, '_> {
             let state = self.deployment.groups[group];
             let next = match state {
                 GroupState::Waiting => self.wait(group, ready),
-                GroupState::TakingOver
-                    if self.hand_over_instances(group)? && self.take_over(group) =>
-                {
-                    GroupState::Starting
+                GroupState::TakingOver => {
+                    let has_room = self.hand_over_instances(group)? && self.take_over(group);
+                    if has_room {
+                        GroupState::Starting
+                    } else {
+                        state
+                    }
                 }
-                GroupState::Starting if self.start(group)? => GroupState::Checking,
+                GroupState::Starting => {
+                    let is_written = self.start(group)?;
+                    if is_written {
+                        GroupState::Checking
+                    } else {
+                        state
+                    }
+                }
                 GroupState::Checking | GroupState::Paused => self.check(group)?,
                 _ => state,
             };
@@ -81,8 +95,10 @@ impl<'a> Run<'a, '_> {
     }
 
     /// Returns the next state of a waiting group. It usually waits until the earlier groups have
-    /// succeeded. For those in `ready`, it may skip the settle time if a new password has locked it
-    /// out; see the module `hurry`.
+    /// succeeded, which includes their settle time.
+    ///
+    /// `ready` has the exceptions. If db is ready with a new password, the old version of web is
+    /// locked out, so web does not wait for db to settle; see the module `hurry`.
     fn wait(&self, group: usize, ready: &BTreeSet<usize>) -> GroupState {
         let mut after = self.layout.content.groups[group].after.iter();
         let mut earlier = after
@@ -152,55 +168,68 @@ impl<'a> Run<'a, '_> {
         };
         let mut is_complete = true;
         for (service, units) in self.layout.services(group) {
-            let (mut goals, mut missing) = (Vec::new(), Vec::new());
-            for planned in units {
-                if self.file(planned.hash).is_none() {
-                    let reason = "the new unit file is missing in the cluster's store";
-                    return Err(setback(failure(&planned.name, reason)));
-                }
-                let Some(unit) = self.cluster.units.get(&planned.name) else {
-                    // create only new units, not a unit that an operator has destroyed meanwhile
-                    missing.extend(planned.before.is_none().then_some(planned));
-                    continue;
-                };
-                let desired = if self.was_stopped_by_operator(group, planned) {
-                    unit.desired
-                } else {
-                    planned.desired()
-                };
-                let own_set = (!planned.outside).then(|| Arc::clone(self.set));
-                goals.push(Goal {
-                    unit,
-                    planned,
-                    hash: planned.hash,
-                    desired,
-                    set: own_set.or_else(|| unit.set.clone()),
-                });
-            }
-            if goals.iter().any(|goal| self.would_interrupt_job(goal)) {
-                is_complete = false;
-                continue;
-            }
-            if self.deployment.canary {
-                // first change only the units that keep their desired state, so that no instance
-                // starts with the new version beside the canary
-                let stays = |goal: &&Goal<'_>| goal.desired == goal.unit.desired;
-                let staying = Vec::from_iter(goals.iter().filter(stays).cloned());
-                let converged = self.converge(service, &staying, Direction::Forward);
-                let is_requested = converged.map_err(setback)?;
-                is_complete &= is_requested;
-                if !is_requested || self.rollout_with_pause(service).is_some() {
-                    continue;
-                }
-            }
-            is_complete &= missing.is_empty();
-            for planned in missing {
-                self.create(planned, planned.state);
-            }
-            let converged = self.converge(service, &goals, Direction::Forward);
-            is_complete &= converged.map_err(setback)?;
+            is_complete &= self.start_service(group, service, units).map_err(setback)?;
         }
         Ok(is_complete)
+    }
+
+    /// Writes the records and the rollout of a service. Returns whether nothing was left to write.
+    fn start_service(
+        &mut self,
+        group: usize,
+        service: &UnitName,
+        units: impl Iterator<Item = &'a DeployedUnit>,
+    ) -> Result<bool, Failure> {
+        let (mut goals, mut missing) = (Vec::new(), Vec::new());
+        for planned in units {
+            if self.file(planned.hash).is_none() {
+                let reason = "the new unit file is missing in the cluster's store";
+                return Err(failure(&planned.name, reason));
+            }
+            let Some(unit) = self.cluster.units.get(&planned.name) else {
+                // create only new units, not a unit that an operator has destroyed meanwhile
+                if planned.before.is_none() {
+                    missing.push(planned);
+                }
+                continue;
+            };
+            let desired = if self.was_stopped_by_operator(group, planned) {
+                unit.desired
+            } else {
+                planned.desired()
+            };
+            let own_set = (!planned.outside).then(|| Arc::clone(self.set));
+            goals.push(Goal {
+                unit,
+                planned,
+                hash: planned.hash,
+                desired,
+                set: own_set.or_else(|| unit.set.clone()),
+            });
+        }
+        if goals.iter().any(|goal| self.would_interrupt_job(goal)) {
+            return Ok(false);
+        }
+        if self.deployment.canary {
+            // first change only the units that keep their desired state, so that no instance
+            // starts with the new version beside the canary
+            let stays = |goal: &&Goal<'_>| goal.desired == goal.unit.desired;
+            let staying = Vec::from_iter(goals.iter().filter(stays).cloned());
+            let is_requested = self.converge(service, &staying, Direction::Forward)?;
+            if !is_requested {
+                return Ok(false);
+            }
+            if self.rollout_with_pause(service).is_some() {
+                // the other units follow after the promotion
+                return Ok(true);
+            }
+        }
+        let all_exist = missing.is_empty();
+        for planned in missing {
+            self.create(planned, planned.state);
+        }
+        let is_requested = self.converge(service, &goals, Direction::Forward)?;
+        Ok(all_exist && is_requested)
     }
 
     /// Whether an undo would end a job in the middle of its run, such as a migration. The job has as
@@ -306,37 +335,50 @@ impl<'a> Run<'a, '_> {
                 );
                 findings.failures.push(failure(name, reason));
             } else if planned.action != Action::Adopt {
-                // Skip units that the rollout has judged. A target that no machine could run is
-                // judged here, but its being pending does not count against the version.
                 let target = own.and_then(|rollout| first_target(rollout, name));
-                let is_unjudged = |target: &TargetUpdate| {
-                    target.state == Progress::Pending && !unit.may_be_global()
-                };
-                if target.is_some_and(|target| !is_unjudged(target)) {
-                    continue;
-                }
-                // as with `fleetctl start`, only a service must prove that it keeps running
-                let file = self
-                    .file(unit.hash)
-                    .filter(|_| name.unit_type() == UnitType::Service);
-                let policy = file.map(|file| UpdatePolicy::from_unit_file(name, file));
-                let settle_time = policy.map_or(Duration::ZERO, |policy| policy.settle_time);
-                match self.observer.judge(unit, settle_time) {
-                    Verdict::Healthy => {}
-                    Verdict::Unsettled => findings.is_unsettled = true,
-                    Verdict::Failed(failure) => findings.blame_version(failure),
-                    Verdict::Pending(failure) => {
-                        findings.failures.push(failure);
-                        findings.is_version_broken |=
-                            target.is_none() && has_working_previous_version(planned);
-                    }
-                }
+                self.check_health(unit, planned, target, findings);
+            }
+        }
+    }
+
+    /// Adds the health of a unit whose record is as planned to `findings`. `target` is the unit's
+    /// entry in this deployment's rollout, if it has one.
+    ///
+    /// The rollout has judged its targets already, except for those that no machine could run. Such
+    /// a target is judged here, but its being pending does not count against the version.
+    fn check_health(
+        &mut self,
+        unit: &Unit,
+        planned: &DeployedUnit,
+        target: Option<&TargetUpdate>,
+        findings: &mut Findings,
+    ) {
+        let is_judged =
+            target.is_some_and(|target| target.state != Progress::Pending || unit.may_be_global());
+        if is_judged {
+            return;
+        }
+        let name = &planned.name;
+        // as with `fleetctl start`, only a service must prove that it keeps running
+        let file = self
+            .file(unit.hash)
+            .filter(|_| name.unit_type() == UnitType::Service);
+        let policy = file.map(|file| UpdatePolicy::from_unit_file(name, file));
+        let settle_time = policy.map_or(Duration::ZERO, |policy| policy.settle_time);
+        match self.observer.judge(unit, settle_time) {
+            Verdict::Healthy => {}
+            Verdict::Unsettled => findings.is_unsettled = true,
+            Verdict::Failed(failure) => findings.blame_version(failure),
+            Verdict::Pending(failure) => {
+                findings.failures.push(failure);
+                findings.is_version_broken |=
+                    target.is_none() && has_working_previous_version(planned);
             }
         }
     }
 
     /// Grants a new service a second attempt if pruned services run on its machines: one of them may
-    /// hold its port or its lock. They are stopped for that attempt.
+    /// hold its port or its lock. They are stopped for that attempt. Returns whether it is granted.
     pub(super) fn displace(&mut self, group: usize) -> bool {
         let is_job = |unit: &DeployedUnit| {
             let file = self.file(unit.hash);

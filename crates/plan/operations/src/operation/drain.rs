@@ -66,7 +66,11 @@ fn trial_time(cluster: &Cluster, unit: &Unit, from: &str, to: &MachineId) -> Dur
     }
 }
 
-/// Whether a volume of the unit is still on `from`, or is about to get its first recent replica elsewhere.
+/// Whether the unit's data still depends on `from`.
+///
+/// That is the case while `from` holds a volume. After the volume has moved to m2, `from` may still
+/// have the only recent replica. The drain then waits for the replica on m3, unless m3 is offline
+/// or reports a problem.
 fn awaits_data(observer: &Observer<'_>, from: &str, unit: &Unit) -> bool {
     let (cluster, records) = (observer.cluster, &observer.cluster.volumes);
     let Some(volumes) = unit
@@ -83,7 +87,7 @@ fn awaits_data(observer: &Observer<'_>, from: &str, unit: &Unit) -> bool {
         let VolumeMode::Replicate { max_loss, .. } = volumes.mode else {
             return record.machine.as_str() == from;
         };
-        let is_coming = |id: &MachineId| {
+        let can_catch_up = |id: &MachineId| {
             let replica = records
                 .replicas
                 .get(name)
@@ -94,7 +98,8 @@ fn awaits_data(observer: &Observer<'_>, from: &str, unit: &Unit) -> bool {
         };
         let recent = records.successors(name, max_loss, observer.now());
         let is_protected = recent.iter().any(|id| id.as_str() != from);
-        record.machine.as_str() == from || (!is_protected && record.replicas.iter().any(is_coming))
+        record.machine.as_str() == from
+            || (!is_protected && record.replicas.iter().any(can_catch_up))
     })
 }
 
@@ -106,27 +111,17 @@ pub(super) fn lingers(observer: &Observer<'_>, from: &str, unit: &UnitName) -> b
 }
 
 /// Refuses the open steps of a drain if none of them can succeed. One move may make room for another,
-/// so no step is refused before that.
+/// so no step is refused before that. Each step comes with its index in the operation.
 pub(super) fn give_up(
     observer: &mut Observer<'_>,
     open: &[(usize, &Step)],
 ) -> Option<Vec<(usize, Step)>> {
     let cluster = observer.cluster;
-    // Group the steps by the machine that their unit has yet to leave. The `?` returns if any step
-    // is of another kind, or its unit has left: that step may still succeed.
     let mut by_machine = BTreeMap::<&MachineId, Vec<_>>::new();
     for &(index, step) in open {
-        let stays = |machine: &&MachineId| {
-            step.machine.as_ref() == Some(*machine) || drain_of(cluster, machine).is_some()
-        };
-        let machine = cluster
-            .targets
-            .get(&step.unit)
-            .filter(|_| step.action == Action::Evict);
-        by_machine
-            .entry(machine.filter(stays)?)
-            .or_default()
-            .push((index, step));
+        // a step whose unit has no machine to leave may still succeed
+        let machine = machine_to_leave(cluster, step)?;
+        by_machine.entry(machine).or_default().push((index, step));
     }
     let mut refused = Vec::new();
     for (machine, steps) in by_machine {
@@ -140,26 +135,34 @@ pub(super) fn give_up(
                     .then(|| format!("the drain waits for {wait}; --deadline ends the wait")),
                 _ => blocked.remove(&step.unit),
             };
-            refused
-                .extend(reason.map(|reason| (index, step.clone().with(Progress::Refused, reason))));
+            if let Some(reason) = reason {
+                refused.push((index, step.clone().with(Progress::Refused, reason)));
+            }
         }
     }
     (refused.len() == open.len()).then_some(refused)
 }
 
+/// The machine that the unit of an eviction has yet to leave: the step's own machine, or another
+/// one that is being drained. `None` for other kinds of steps.
+fn machine_to_leave<'a>(cluster: &'a Cluster, step: &Step) -> Option<&'a MachineId> {
+    if step.action != Action::Evict {
+        return None;
+    }
+    let machine = cluster.targets.get(&step.unit)?;
+    let must_leave = step.machine.as_ref() == Some(machine) || drain_of(cluster, machine).is_some();
+    must_leave.then_some(machine)
+}
+
 /// Ends the drain of an operation. The machine stays cordoned.
 pub(super) fn cancel(cluster: &Cluster, operation: &Operation) -> Option<Edit> {
-    let machine = operation
-        .subject
-        .parse()
-        .ok()
-        .filter(|_| operation.kind == Kind::Drain)?;
-    Some(set_pace(
-        &machine,
-        drain_of(cluster, &machine)?,
-        None,
-        operation.cancelled_by.as_ref()?,
-    ))
+    if operation.kind != Kind::Drain {
+        return None;
+    }
+    let machine: MachineId = operation.subject.parse().ok()?;
+    let cordon = drain_of(cluster, &machine)?;
+    let author = operation.cancelled_by.as_ref()?;
+    Some(set_pace(&machine, cordon, None, author))
 }
 
 /// Lets the drains that have reached their deadlines move all remaining units at once.

@@ -1,4 +1,9 @@
-//! Indexes what a unit asks of its machines.
+//! Indexes what a unit asks of its machines: its *spec*.
+//!
+//! Units share their patterns of unit names and their machine selectors, which are reference
+//! counted. If web@1 and web@2 both have `Conflicts=web@*`, the first `acquire` adds that pattern,
+//! and the last `release` removes it. While a pattern exists, each unit that it matches lists it in
+//! `matched_by`.
 
 use std::sync::Arc;
 
@@ -40,7 +45,7 @@ pub(crate) struct SpecChange {
 }
 
 impl Snapshot {
-    /// Removes what a unit, which is on no machine, asked for, and indexes what it asks for now.
+    /// Replaces the spec of a unit, or only removes it for `None`. The unit must be on no machine.
     pub(super) fn replace_spec(&mut self, unit: UnitKey, source: Option<SpecSource>) -> SpecChange {
         let mut change = SpecChange::default();
         self.remove_spec(unit, &mut change);
@@ -149,11 +154,13 @@ impl Snapshot {
                 self.detach_pattern(pattern, &removed);
             }
         }
-        // the selector counts as removed only if this unit was its last user
-        let selector = spec.selector.filter(|&key| self.selectors.release(key));
-        change.removed_selector = selector;
+        if let Some(selector) = spec.selector {
+            let was_last_user = self.selectors.release(selector);
+            change.removed_selector = was_last_user.then_some(selector);
+        }
     }
 
+    /// Counts a use of a pattern. Returns `None` if the text is malformed.
     fn acquire_pattern(&mut self, text: &str, change: &mut SpecChange) -> Option<PatternKey> {
         let (pattern, is_new) = self.patterns.acquire(text)?;
         if is_new {

@@ -4,6 +4,9 @@
 //!
 //! A *series* is the numbered backups that one cluster has made of a unit. Backups of release 1.3.0
 //! have neither a series nor a number.
+//!
+//! A target is *settled* once this cluster has restored from it, or has found only its own backups
+//! there. Until then, backups of another cluster make the operator choose which one to restore.
 
 use model::volume::BackupRecord;
 
@@ -54,7 +57,8 @@ pub fn made(record: &mut BackupRecord, backup: &Backup) {
     (record.history.latest_time, record.backup.time) = (backup.time, backup.time);
 }
 
-/// Notes that the unit gets data which may lack something that its backups have.
+/// Notes that the unit gets data which may lack something that its backups have. For example,
+/// after a restore of backup 3 of 5, the backups up to number 5 no longer expire.
 ///
 /// A machine that takes the unit from a lost holder passes a `new_series`. Its cluster may be a
 /// rehearsal with a copy of the records, while the holder continues the present series.
@@ -82,7 +86,8 @@ pub fn restored(record: &mut BackupRecord, backup: &Backup, all: &[Backup], targ
     }
 }
 
-/// Notes that an operator has deleted backups.
+/// Notes that an operator has deleted backups. If the latest was among them, this cluster's newest
+/// remaining backup takes its place and counts as unverified. Without one, the entry is cleared.
 pub fn removed(record: &mut BackupRecord, deleted: &[Backup], remaining: &[Backup]) {
     if deleted
         .iter()

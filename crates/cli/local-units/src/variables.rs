@@ -16,8 +16,8 @@ use client::Client;
 use model::deployment::VariableNames;
 use terminal::warnings;
 use unit_directory::{
-    FileKind, Placeholder, SourceFile, Unset, Variables, environment_warnings, fill_from_stored,
-    placeholders,
+    FileKind, Placeholder, SourceFile, Substituted, Unset, Variables, environment_warnings,
+    fill_from_stored, placeholders,
 };
 use unitfile::{UnitFile, UnitName};
 
@@ -65,7 +65,7 @@ pub struct UsedVariables {
     /// The placeholders that stay, because no variables are given.
     literal: Vec<Placeholder>,
     /// The placeholders that got an empty value, and leave nothing of a credential.
-    emptied: Vec<Placeholder>,
+    emptied_credentials: Vec<Placeholder>,
     /// The other placeholders that got an empty value, which is often intended.
     emptied_parts: Vec<Placeholder>,
     /// The secrets that lack their values, by file and line.
@@ -95,7 +95,7 @@ impl UsedVariables {
     /// Whether a placeholder has no value, an empty one, or one that ends at a comment.
     pub fn has_gaps(&self) -> bool {
         !(self.literal.is_empty()
-            && self.emptied.is_empty()
+            && self.emptied_credentials.is_empty()
             && self.emptied_parts.is_empty()
             && self.comments.is_empty())
     }
@@ -119,35 +119,26 @@ impl UsedVariables {
         directory: &Path,
         allow_empty: bool,
     ) -> Vec<String> {
-        let literal = self
-            .literal
-            .iter()
-            .filter(|placeholder| known.contains(&placeholder.name));
-        let literal = literal.map(|placeholder| {
-            (
-                placeholder,
-                "has no value",
-                format!("--var-file, or --var {}=VALUE", placeholder.name),
-            )
-        });
-        let emptied = self
-            .emptied
-            .iter()
-            .filter(|placeholder| !allow_empty && known.filled.contains(&placeholder.name));
-        let emptied = emptied.map(|placeholder| {
-            (
-                placeholder,
-                "is empty",
-                "--allow-empty if that is intended".to_owned(),
-            )
-        });
-        let line = |(placeholder, problem, remedy): (&Placeholder, &str, String)| {
+        let error = |placeholder: &Placeholder, problem: &str, remedy: &str| {
             let (place, name) = (place(directory, placeholder), &placeholder.name);
             format!(
                 "{place}: error: {{{{{name}}}}} {problem}, but had a value in the last apply; add {remedy}"
             )
         };
-        literal.chain(emptied).map(line).collect()
+        let mut errors = Vec::new();
+        for placeholder in &self.literal {
+            if known.contains(&placeholder.name) {
+                let remedy = format!("--var-file, or --var {}=VALUE", placeholder.name);
+                errors.push(error(placeholder, "has no value", &remedy));
+            }
+        }
+        for placeholder in &self.emptied_credentials {
+            if !allow_empty && known.filled.contains(&placeholder.name) {
+                let remedy = "--allow-empty if that is intended";
+                errors.push(error(placeholder, "is empty", remedy));
+            }
+        }
+        errors
     }
 }
 
@@ -223,6 +214,10 @@ fn stands_for_secret(credential: &SourceFile, placeholder: &Placeholder) -> bool
     line.trim() == text.trim() || line.split_once('=').is_some_and(|(name, _)| is_name(name))
 }
 
+fn is_credential(file: &SourceFile) -> bool {
+    matches!(file.kind, FileKind::Credential(_))
+}
+
 fn place(directory: &Path, placeholder: &Placeholder) -> String {
     format!(
         "{}:{}",
@@ -234,8 +229,7 @@ fn place(directory: &Path, placeholder: &Placeholder) -> String {
 /// The credentials that systemd reads as environment files.
 fn environment_files(files: &[SourceFile]) -> Vec<&SourceFile> {
     let mut names = BTreeSet::new();
-    let is_credential = |file: &&SourceFile| matches!(file.kind, FileKind::Credential(_));
-    if !files.iter().any(|file| is_credential(&file)) {
+    if !files.iter().any(is_credential) {
         return Vec::new();
     }
     for unit in files
@@ -264,12 +258,8 @@ impl VariableOptions {
             files.push((path.as_path(), read_file(path, &mut variables)?));
         }
         for assignment in &self.assignments {
-            expected.insert(
-                variables
-                    .set(assignment)
-                    .context("invalid --var")?
-                    .to_owned(),
-            );
+            let name = variables.set(assignment).context("invalid --var")?;
+            expected.insert(name.to_owned());
         }
         let is_given = !(self.assignments.is_empty() && self.variable_files.is_empty());
         let comments = Comments::new(&variables, &files)?;
@@ -305,47 +295,48 @@ pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<Strin
 impl Substitution {
     /// Replaces the placeholders in a file, and collects the problems for [`Self::finish`].
     pub(crate) fn apply_to(&mut self, file: &mut SourceFile) {
-        let is_credential = matches!(file.kind, FileKind::Credential(_));
-        if is_credential {
+        if is_credential(file) {
             self.used.comments.note(file);
         }
-        match self
-            .variables
-            .as_ref()
-            .map(|values| values.substitute(file))
-        {
-            Some(Ok(found)) => {
-                let names = &mut self.used.names;
-                names
-                    .filled
-                    .extend(found.filled.into_iter().map(|filled| filled.name));
-                names
-                    .empty
-                    .extend(found.empty.iter().map(|empty| empty.name.clone()));
-                if is_credential && file.content.trim_ascii().is_empty() {
-                    self.used.emptied.extend(found.empty);
-                } else {
-                    self.used.emptied_parts.extend(found.empty);
-                }
-                self.missing.extend(found.missing);
-                self.used.note_unset(file, found.unset);
-                self.altered.extend(found.altered);
-            }
-            Some(Err(error)) => self.too_large.push((file.path.clone(), error.to_string())),
-            None => {
-                self.used
-                    .emptied_parts
-                    .extend(Variables::default().select_sections(file));
-                let found = own_placeholders(file);
-                // no variables are given: note the file's first placeholder that looks like a
-                // mistake
-                let suspect = found
-                    .iter()
-                    .find(|placeholder| !is_credential || stands_for_secret(file, placeholder));
-                self.missing.extend(suspect.cloned());
-                self.used.literal.extend(found);
-            }
+        let Some(variables) = &self.variables else {
+            self.apply_without_variables(file);
+            return;
+        };
+        match variables.substitute(file) {
+            Ok(found) => self.note_substitution(file, found),
+            Err(error) => self.too_large.push((file.path.clone(), error.to_string())),
         }
+    }
+
+    fn note_substitution(&mut self, file: &SourceFile, found: Substituted) {
+        let names = &mut self.used.names;
+        names
+            .filled
+            .extend(found.filled.into_iter().map(|filled| filled.name));
+        names
+            .empty
+            .extend(found.empty.iter().map(|empty| empty.name.clone()));
+        if is_credential(file) && file.content.trim_ascii().is_empty() {
+            self.used.emptied_credentials.extend(found.empty);
+        } else {
+            self.used.emptied_parts.extend(found.empty);
+        }
+        self.missing.extend(found.missing);
+        self.used.note_unset(file, found.unset);
+        self.altered.extend(found.altered);
+    }
+
+    /// Blanks the optional sections, which depend on a `{{NAME?}}`, and keeps all other
+    /// placeholders. The first that looks like a forgotten variable counts as missing.
+    fn apply_without_variables(&mut self, file: &mut SourceFile) {
+        let optional = Variables::default().select_sections(file);
+        self.used.emptied_parts.extend(optional);
+        let found = own_placeholders(file);
+        let suspect = found
+            .iter()
+            .find(|placeholder| !is_credential(file) || stands_for_secret(file, placeholder));
+        self.missing.extend(suspect.cloned());
+        self.used.literal.extend(found);
     }
 
     /// Warns of the values that would not reach a program as they were typed.
@@ -354,7 +345,6 @@ impl Substitution {
         // systemd parses unit files and environment files, but passes other credentials on as they
         // are
         let is_parsed = |path: &PathBuf| {
-            let is_credential = |file: &SourceFile| matches!(file.kind, FileKind::Credential(_));
             environments.iter().any(|file| file.path == *path)
                 || !SourceFile::new(path.clone()).is_ok_and(|file| is_credential(&file))
         };
@@ -395,10 +385,7 @@ impl Substitution {
             bail!("{}: error: {error}", directory.join(path).display());
         }
         self.warn_of_alterations(directory, files);
-        for file in files
-            .iter()
-            .filter(|file| matches!(file.kind, FileKind::Credential(_)))
-        {
+        for file in files.iter().filter(|file| is_credential(file)) {
             self.used
                 .note_unset(file, Unset::in_credential(&file.content));
         }

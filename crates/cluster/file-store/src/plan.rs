@@ -55,7 +55,7 @@ pub struct Local {
 pub struct Situation<'a> {
     /// This machine.
     pub machine: &'a MachineId,
-    /// `store_voters=` of fleet.conf.
+    /// `store_voters=` of fleet.conf, which is also the number of copies in a large cluster.
     pub voters: usize,
     /// The records.
     pub copies: &'a Copies,
@@ -89,7 +89,6 @@ impl Situation<'_> {
         };
         for manifest in BTreeSet::from_iter(known) {
             let local = self.local.get(manifest).cloned().unwrap_or_default();
-            let is_named = self.copies.named.contains(manifest);
             if !local.reserved && !self.copies.is_needed(manifest) {
                 if local.holding.is_some() && self.has_expired(&local) {
                     plan.delete.insert(*manifest);
@@ -98,18 +97,15 @@ impl Situation<'_> {
             }
             let complete = local.holding == Some(Holding::Complete);
             // without any complete copy, the damaged ones may add up to one
-            let is_lost = is_named
-                && self
-                    .copies
-                    .holders(manifest)
-                    .all(|holder| holder == self.machine);
-            let repairs = is_lost && local.holding.is_some();
+            let repairs = local.holding.is_some() && self.is_missing_elsewhere(manifest);
             let fetches = !complete && (repairs || self.is_chosen(manifest, &ranking));
             if fetches {
                 plan.fetch.insert(*manifest);
-                // postpone the sweep while the manifest is missing or damaged, because its contents
-                // look unused; sweep anyway if space is needed
-                plan.sweep &= local.holding != Some(Holding::NoManifest) || self.needs_space;
+            }
+            // Without the manifest, its contents look unused. Keep them for the fetch, unless their
+            // space is needed.
+            if fetches && local.holding == Some(Holding::NoManifest) && !self.needs_space {
+                plan.sweep = false;
             }
             let record = CopyRecord {
                 complete: complete && self.publishes_copy(manifest),
@@ -121,6 +117,12 @@ impl Situation<'_> {
             }
         }
         plan
+    }
+
+    /// Whether a unit file names a manifest of which no other machine has a copy.
+    fn is_missing_elsewhere(&self, manifest: &Digest) -> bool {
+        let mut holders = self.copies.holders(manifest);
+        self.copies.named.contains(manifest) && holders.all(|holder| holder == self.machine)
     }
 
     /// Whether a manifest that is no longer needed has been idle for long enough to be deleted.
@@ -150,6 +152,11 @@ impl Situation<'_> {
     /// missing and the ranking is m1, m2, then m1 fetches it. After m1 has failed, both try.
     fn is_chosen(&self, manifest: &Digest, ranking: &[&MachineId]) -> bool {
         let is_other = |machine: &&MachineId| *machine != self.machine;
+        let mut records = self.copies.of(manifest);
+        let has_source = records.any(|(machine, record)| record.complete && is_other(&machine));
+        if !has_source {
+            return false;
+        }
         let holders: BTreeSet<_> = self.copies.holders(manifest).filter(is_other).collect();
         let failed: BTreeSet<_> = self
             .copies
@@ -158,10 +165,9 @@ impl Situation<'_> {
             .collect();
         let missing = self.copies.desired(self.voters);
         let missing = missing.saturating_sub(holders.len());
-        let mut records = self.copies.of(manifest);
-        let has_source = records.any(|(machine, record)| record.complete && is_other(&machine));
         let is_candidate = |machine: &&MachineId| {
-            !holders.contains(machine) && (!failed.contains(machine) || !is_other(machine))
+            let is_skipped = is_other(machine) && failed.contains(machine);
+            !holders.contains(machine) && !is_skipped
         };
         let mut eligible = Vec::from_iter(ranking.iter().copied().filter(is_candidate));
         let mut chosen = self.take_for_zones(&holders, &mut eligible);
@@ -174,7 +180,7 @@ impl Situation<'_> {
             let missing = missing.saturating_sub(chosen.len());
             chosen.extend(eligible.into_iter().take(missing));
         }
-        has_source && chosen.contains(&self.machine)
+        chosen.contains(&self.machine)
     }
 
     /// Removes and returns the first of the `candidates` in each zone without a copy, until as many
@@ -189,10 +195,10 @@ impl Situation<'_> {
         } = self.copies;
         let mut covered =
             BTreeSet::from_iter(holders.iter().filter_map(|holder| zones.get(*holder)));
-        let end = machines.iter().nth(ZONE_CANDIDATES);
+        let first_excluded = machines.iter().nth(ZONE_CANDIDATES);
         let adds_zone = |machine: &mut &MachineId| {
             covered.len() < self.voters
-                && end.is_none_or(|end| *machine < end)
+                && first_excluded.is_none_or(|excluded| *machine < excluded)
                 && zones.get(*machine).is_some_and(|zone| covered.insert(zone))
         };
         candidates.extract_if(.., adds_zone).collect()

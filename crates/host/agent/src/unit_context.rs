@@ -65,23 +65,26 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
     let preserving = files
         .iter()
         .rfind(|file| file.values("Service", PRESERVE).next().is_some());
-    let keeps_directories = preserving.is_some_and(|file| file.is_enabled("Service", PRESERVE));
+    let is_preserved = preserving.is_some_and(|file| file.is_enabled("Service", PRESERVE));
     let mut directories = Vec::new();
     for option in files.iter().flat_map(|file| file.section("Service")) {
         let name = option.name.as_str();
         let value = with_names_of(unit, &option.value, name == "Environment");
-        match name {
-            _ if LIFE_CYCLE.iter().any(|prefix| name.starts_with(prefix)) => {}
-            // do not pass `RuntimeDirectory=` on, or systemd would remove the directories at the
-            // end of this service
-            "RuntimeDirectory" if !keeps_directories && value.is_empty() => directories.clear(),
-            "RuntimeDirectory" if !keeps_directories => {
-                let names = value
-                    .split_whitespace()
-                    .flat_map(|word| word.split(':').next());
-                directories.extend(names.map(|name| format!("%t/{}", name.trim_matches('"'))));
-            }
-            _ => add(name, &value),
+        if LIFE_CYCLE.iter().any(|prefix| name.starts_with(prefix)) {
+            continue;
+        }
+        // With `RuntimeDirectory=web`, systemd would remove /run/web at the end of this service,
+        // while the unit still uses it. Collect such directories, and bind them below instead.
+        let would_remove_directory = name == "RuntimeDirectory" && !is_preserved;
+        if !would_remove_directory {
+            add(name, &value);
+        } else if value.is_empty() {
+            directories.clear();
+        } else {
+            let names = value
+                .split_whitespace()
+                .flat_map(|word| word.split(':').next());
+            directories.extend(names.map(|name| format!("%t/{}", name.trim_matches('"'))));
         }
     }
     if !directories.is_empty() {
@@ -128,9 +131,13 @@ pub(crate) fn with_names_of(unit: &UnitName, value: &str, escape_backslashes: bo
     let mut expanded = String::new();
     let mut chars = value.chars();
     while let Some(char) = chars.next() {
-        let Some(specifier) = (char == '%').then(|| chars.next()).flatten() else {
+        if char != '%' {
             expanded.push(char);
             continue;
+        }
+        let Some(specifier) = chars.next() else {
+            expanded.push('%');
+            break;
         };
         let name = match specifier {
             'n' => unit.to_string(),
@@ -148,7 +155,7 @@ pub(crate) fn with_names_of(unit: &UnitName, value: &str, escape_backslashes: bo
     expanded
 }
 
-/// Undoes systemd-escape(1) for the one character that names commonly need it for.
+/// Undoes the two common escapes of systemd-escape(1): `-` for `/`, and `\x2d` for `-`.
 fn unescape(name: &str) -> String {
     name.replace('-', "/").replace(r"\x2d", "-")
 }

@@ -64,10 +64,7 @@ fn find(directory: &Path) -> impl Iterator<Item = (Pid, bool)> + use<> {
         let locate = |file: &Path| mounts.locate(file).or_else(|| own_mounts.locate(file));
         let mut files = written_files(&process);
         files.retain(|file, _| locate(file).is_some_and(|file| file.starts_with(place)));
-        let only_appends = || {
-            let mut infos = files.values().flatten();
-            infos.all(|info| info.as_deref().is_some_and(can_only_append))
-        };
+        let only_appends = || files.values().flatten().all(WriteAccess::only_appends);
         (!files.is_empty()).then(|| (Pid::from_raw(pid), only_appends()))
     })
 }
@@ -112,32 +109,55 @@ fn status(pid: Pid, field: &str) -> Option<String> {
     Some(value.trim().to_owned())
 }
 
-/// Returns the files that a process can write to, each with the `fdinfo` of its descriptors and `None` for
-/// its mappings.
-fn written_files(process: &Path) -> BTreeMap<PathBuf, Vec<Option<PathBuf>>> {
+/// How a process can write to a file.
+enum WriteAccess {
+    /// Through the descriptor that this file in `/proc/PID/fdinfo` describes.
+    Descriptor(PathBuf),
+    /// Through a shared, writable mapping.
+    Mapping,
+}
+
+impl WriteAccess {
+    fn only_appends(&self) -> bool {
+        match self {
+            WriteAccess::Descriptor(info) => can_only_append(info),
+            WriteAccess::Mapping => false,
+        }
+    }
+}
+
+/// Returns the files that a process can write to.
+fn written_files(process: &Path) -> BTreeMap<PathBuf, Vec<WriteAccess>> {
     let open = os::file::entries(process.join("fd")).filter_map(|link| {
         // skip sockets and pipes, which have no path
         let file = fs::read_link(link.path())
             .ok()
             .filter(|file| file.is_absolute())?;
-        let info = || Some(process.join("fdinfo").join(link.file_name()));
-        (link.metadata().ok()?.mode() & WRITABLE != 0).then(|| (file, info()))
+        let access = || WriteAccess::Descriptor(process.join("fdinfo").join(link.file_name()));
+        (link.metadata().ok()?.mode() & WRITABLE != 0).then(|| (file, access()))
     });
     let maps = read(&process.join("maps"));
     let mapped = maps.lines().filter_map(|line| {
         let access = line.split(' ').nth(1)?;
         let path = &line[line.find('/')?..];
-        (access.contains('w') && access.ends_with('s')).then(|| (path.into(), None))
+        (access.contains('w') && access.ends_with('s')).then(|| (path.into(), WriteAccess::Mapping))
     });
     let mut files = BTreeMap::<_, Vec<_>>::new();
-    for (file, info) in open.chain(mapped) {
-        files.entry(file).or_default().push(info);
+    for (file, access) in open.chain(mapped) {
+        files.entry(file).or_default().push(access);
     }
     files
 }
 
-/// The mount points of a process, each with its *place*: its device, followed by its path on that device.
-struct Mounts(Vec<(PathBuf, PathBuf)>);
+/// The mounts that a process sees.
+struct Mounts(Vec<Mount>);
+
+struct Mount {
+    point: PathBuf,
+    /// The device, followed by the path on that device. If a container has the host's `/srv/db` at
+    /// `/data`, both paths have a place such as `8:1/srv/db`.
+    place: PathBuf,
+}
 
 impl Mounts {
     fn read(process: &Path) -> Mounts {
@@ -152,19 +172,20 @@ impl Mounts {
                 .skip(2)
                 .map(|field| field.replace(r"\040", " ").replace(r"\134", r"\"));
             let (device, source, point) = (fields.next()?, fields.next()?, fields.next()?);
-            Some((
-                root.join(point.trim_start_matches('/')),
-                (device + &source).into(),
-            ))
+            Some(Mount {
+                point: root.join(point.trim_start_matches('/')),
+                place: (device + &source).into(),
+            })
         };
         Mounts(mountinfo.lines().filter_map(parse).collect())
     }
 
     /// Returns the place of a file. Of two mounts at the same point, the later one is on top.
     fn locate(&self, file: &Path) -> Option<PathBuf> {
-        let around = self.0.iter().filter(|(point, _)| file.starts_with(point));
-        let (point, place) = around.max_by_key(|(point, _)| point.components().count())?;
-        Some(place.join(file.strip_prefix(point).ok()?))
+        let around = self.0.iter().filter(|mount| file.starts_with(&mount.point));
+        let innermost = around.max_by_key(|mount| mount.point.components().count())?;
+        let relative = file.strip_prefix(&innermost.point).ok()?;
+        Some(innermost.place.join(relative))
     }
 }
 

@@ -18,7 +18,7 @@ use records::RecordKind;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use unitfile::UnitName;
-use volume_plan::{Custody, Source};
+use volume_plan::{Custody, Source, Stamp};
 
 use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
@@ -163,12 +163,14 @@ impl Volumes {
         Ok("its backup".to_owned())
     }
 
+    /// Carries out an action, and returns the text for the client, which may be empty.
     async fn act(
         &self,
         action: VolumeAction,
         operation: Option<&OwnOperation<'_>>,
         progress: &ProgressSender,
     ) -> Result<String> {
+        // only the actions that replace a unit's data await this, before they stop the unit
         let may_stop = Box::pin(async {
             match operation {
                 Some(operation) => operation.until_unit_may_stop(progress).await,
@@ -268,7 +270,29 @@ impl Volumes {
         {
             replicated.push((self.count_replicas(&name).await?, name));
         }
-        let custodies = self.lock(subject.names().map(Lock::Custody)).await;
+        let stamps = self.note_claims(subject, sources).await?;
+        progress
+            .say(format!("Replacing the data of {}", subject.unit))
+            .await;
+        let mut states = BTreeMap::new();
+        for (name, stamp) in stamps {
+            let installed = self.await_claim(&name, stamp).await?;
+            states.insert(name, installed.state());
+        }
+        for (count, name) in replicated {
+            self.await_protection(&name, states[&name], count, progress)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Writes a claim on each volume of a unit to the ledger. Returns the stamps that identify them.
+    async fn note_claims(
+        &self,
+        subject: &Subject,
+        sources: &[(Source, Option<State>)],
+    ) -> Result<Vec<(VolumeName, Option<Stamp>)>> {
+        let _custodies = self.lock(subject.names().map(Lock::Custody)).await;
         let mut stamps = Vec::new();
         let note = |all: &mut Entries| {
             for (name, (source, base)) in subject.names().zip(sources) {
@@ -283,34 +307,27 @@ impl Volumes {
             }
         };
         self.ledger.update_all(note).await?;
-        drop(custodies);
-        progress
-            .say(format!("Replacing the data of {}", subject.unit))
-            .await;
-        // A stamp identifies each claim. Wait until the claim has left the ledger: it has succeeded
-        // if the held data then has its stamp.
-        let mut entries = self.ledger.entries.subscribe();
-        let mut states = BTreeMap::new();
-        for (name, stamp) in stamps {
-            let custody = |all: &Entries| {
-                all.get(&name)
-                    .map_or_else(Custody::default, |entry| entry.custody)
-            };
-            let is_decided = |all: &Entries| custody(all).claim.map(|claim| claim.stamp) != stamp;
-            let decided = custody(&*entries.wait_for(is_decided).await?);
-            states.insert(name.clone(), decided.state());
-            ensure!(
-                decided.held == stamp,
-                "another machine has taken {name} meanwhile; try again"
-            );
-        }
-        for (count, name) in replicated {
-            self.await_protection(&name, states[&name], count, progress)
-                .await?;
-        }
-        Ok(())
+        Ok(stamps)
     }
 
+    /// Waits until the claim with `stamp` has left the ledger, and returns the custody after that.
+    /// Fails unless the keeper has installed the claimed data.
+    async fn await_claim(&self, name: &VolumeName, stamp: Option<Stamp>) -> Result<Custody> {
+        let custody = |all: &Entries| {
+            all.get(name)
+                .map_or_else(Custody::default, |entry| entry.custody)
+        };
+        let is_decided = |all: &Entries| custody(all).claim.map(|claim| claim.stamp) != stamp;
+        let mut entries = self.ledger.entries.subscribe();
+        let decided = custody(&*entries.wait_for(is_decided).await?);
+        ensure!(
+            decided.held == stamp,
+            "another machine has taken {name} meanwhile; try again"
+        );
+        Ok(decided)
+    }
+
+    /// Deletes a volume from this machine or, with `only_old`, just the data that was set aside.
     async fn remove(&self, name: &VolumeName, only_old: bool) -> Result<String> {
         let _request = self.lock([Lock::Request(name.clone())]).await;
         let volume = self.ledger.volume(name);
@@ -359,9 +376,16 @@ impl Volumes {
                 return Ok(());
             };
             let mut next = record.clone();
-            next.lost_writes
-                .retain(|id, _| holder.is_some_and(|holder| holder != id));
-            if next == *record || self.membership()?.put_volume(name, &next, None).await? {
+            if let Some(holder) = holder {
+                next.lost_writes.remove(holder);
+            } else {
+                next.lost_writes.clear();
+            }
+            if next == *record {
+                return Ok(());
+            }
+            let is_written = self.membership()?.put_volume(name, &next, None).await?;
+            if is_written {
                 return Ok(());
             }
         }
@@ -400,10 +424,8 @@ impl Volumes {
                 removed: true,
                 ..record
             };
-            ensure!(
-                self.membership()?.put_volume(name, &ended, None).await?,
-                "it is moving; try again"
-            );
+            let is_written = self.membership()?.put_volume(name, &ended, None).await?;
+            ensure!(is_written, "it is moving; try again");
         }
         Ok(())
     }

@@ -22,13 +22,25 @@ const JOIN: &str = "/fleet/v2/cluster/join";
 
 /// The role that each request needs, by path.
 #[derive(Default)]
-pub(crate) struct AccessRules(HashMap<String, Vec<(Method, Role, Option<Limit>)>>);
+pub(crate) struct AccessRules(HashMap<String, Vec<Rule>>);
+
+/// Who may use one method of a path.
+struct Rule {
+    method: Method,
+    role: Role,
+    /// `None` closes the route to users who are limited to namespaces.
+    limit: Option<Limit>,
+}
 
 impl AccessRules {
     /// Adds a route. `path` has the form that the router uses, such as `/fleet/v1/units/{name}`.
     pub(crate) fn add(&mut self, path: &str, route: &Route) {
-        let path = self.0.entry(path.to_owned()).or_default();
-        path.push((route.method.clone(), route.role, route.limit));
+        let rules = self.0.entry(path.to_owned()).or_default();
+        rules.push(Rule {
+            method: route.method.clone(),
+            role: route.role,
+            limit: route.limit,
+        });
     }
 
     /// Checks whether a caller may make a request. `route` is the path as the router defines it;
@@ -70,15 +82,14 @@ impl AccessRules {
     /// Returns the least role that may make a request, and how the route treats users who are
     /// limited to namespaces. A request without a rule needs only the role viewer.
     pub(crate) fn rule(&self, method: &Method, route: Option<&str>) -> (Role, Option<Limit>) {
-        let methods = route.and_then(|route| self.0.get(route));
-        match (
-            methods.and_then(|methods| methods.iter().find(|(known, ..)| known == method)),
-            route,
-        ) {
-            (Some((_, role, limit)), _) => (*role, *limit),
-            (None, None | Some("/livez" | "/readyz")) => (Role::Viewer, Some(Limit::Open)),
-            (None, Some(_)) => (Role::Viewer, None),
+        let rules = route.and_then(|route| self.0.get(route));
+        let mut rules = rules.into_iter().flatten();
+        if let Some(rule) = rules.find(|rule| rule.method == *method) {
+            return (rule.role, rule.limit);
         }
+        // an unknown path and the health probes reveal nothing of a namespace
+        let is_open = matches!(route, None | Some("/livez" | "/readyz"));
+        (Role::Viewer, is_open.then_some(Limit::Open))
     }
 }
 

@@ -125,7 +125,9 @@ impl<'a> Comparison<'a> {
                 output::print(&format!("Credential {name} set"));
             }
         }
-        let (plan, mut puts, mut removals) = (self.plan()?, Vec::new(), Vec::new());
+        // plan again, so that the unit files name the versions that were just stored
+        let plan = self.plan()?;
+        let (mut puts, mut removals) = (Vec::new(), Vec::new());
         for unit in plan.deployment.content.units.iter() {
             if unit.action.is_removal() {
                 removals.push(unit.name.clone());
@@ -141,8 +143,10 @@ impl<'a> Comparison<'a> {
                 });
             }
         }
-        let succeeded = make_changes(client, &puts, &removals, blocking).await?
-            && (blocking.no_block || others_have_survived(client, deployment).await?);
+        let mut succeeded = make_changes(client, &puts, &removals, blocking).await?;
+        if succeeded && !blocking.no_block {
+            succeeded = others_have_survived(client, deployment).await?;
+        }
         warn_of_overrides(client, deployment).await;
         if succeeded {
             for name in credentials(deployment, CredentialAction::Delete) {
@@ -163,11 +167,11 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
             continue;
         };
         // give a unit in a rollout a hash that no unit file has, so that the plan submits it again
-        let (hash, file) = match unit.next_hash.as_str() {
-            "" => (hash, files.remove(&name).map(Arc::new)),
-            next => (Hash::of(next), files.remove(&name).map(Arc::new)),
+        let hash = match unit.next_hash.as_str() {
+            "" => hash,
+            next => Hash::of(next),
         };
-        if let Some(file) = file {
+        if let Some(file) = files.remove(&name).map(Arc::new) {
             let record = FileRecord { file, revision: 0 };
             cluster.apply(RecordChange::File(hash, Some(record)));
         }
@@ -191,23 +195,23 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
             .any(|requirements| requirements.managed_volumes().is_some())
     };
     if cluster.units.values().any(has_volumes) {
-        // the plan backs up only volumes with a holder: a machine that has their valid data
-        for volume in client
-            .volumes()
-            .await?
-            .volumes
-            .iter()
-            .filter(|volume| volume.is_managed())
-        {
-            if let (Ok(name), Ok(holder)) = (volume.name.parse(), volume.machine_id.parse()) {
-                cluster.volumes.apply(VolumeChange::Volume(
-                    name,
-                    Some(VolumeRecord::new(holder, 0, 1)),
-                ));
-            }
-        }
+        add_volumes(client, &mut cluster).await?;
     }
     Ok(cluster)
+}
+
+/// Adds a minimal record for each managed volume with a holder. A plan backs up only such volumes.
+async fn add_volumes(client: &Client, cluster: &mut Cluster) -> Result<(), ClientError> {
+    let volumes = client.volumes().await?.volumes;
+    for volume in volumes.iter().filter(|volume| volume.is_managed()) {
+        if let (Ok(name), Ok(holder)) = (volume.name.parse(), volume.machine_id.parse()) {
+            let record = VolumeRecord::new(holder, 0, 1);
+            cluster
+                .volumes
+                .apply(VolumeChange::Volume(name, Some(record)));
+        }
+    }
+    Ok(())
 }
 
 /// A record that stands for the states of a unit on all its machines.

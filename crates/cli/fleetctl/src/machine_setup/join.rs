@@ -85,9 +85,13 @@ pub(crate) async fn join(
 /// Tries the `identity` that an earlier `join` has saved with each of `members`. If all accept it,
 /// saves their addresses for the next start of fleetd, and returns `true`.
 ///
-/// Returns `false` if the machine needs a new certificate. That is the case if a member refuses the
-/// present one, if the cluster has replaced its CA, or after a restore (`has_left_this_machine`).
-/// In all other cases, a token for another CA is an error.
+/// Returns `false` if the machine needs a new certificate, because
+///
+/// - a member refuses the present one,
+/// - the cluster has replaced its CA, or
+/// - a backup of another cluster was restored on a member.
+///
+/// Only the last two cases allow a token for another CA than that of `identity`.
 async fn reconnect(
     global: &GlobalOptions,
     members: &[Endpoint],
@@ -95,7 +99,7 @@ async fn reconnect(
     token: Option<&JoinToken>,
     machine: &ThisMachine,
 ) -> anyhow::Result<bool> {
-    let has_other_ca = token.is_some_and(|token| !token.is_for(&identity.ca));
+    let is_token_for_other_ca = token.is_some_and(|token| !token.is_for(&identity.ca));
     for member in members {
         let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
         let config = tls::client_config(&identity.ca, certificate_and_key, &[])?;
@@ -105,20 +109,23 @@ async fn reconnect(
                 if AuthorityReplaced::has_caused(&source) =>
             {
                 ensure!(
-                    has_other_ca || token.is_none(),
+                    is_token_for_other_ca || token.is_none(),
                     "the cluster has replaced its CA, and the token is older: run \"fleetctl cluster token\" \
                      on {member}"
                 );
                 return Ok(false);
             }
-            Err(error) if has_other_ca && is_unanswered(&error) => {
+            Err(error) if is_token_for_other_ca && is_unanswered(&error) => {
                 return Err(explain(error, slice::from_ref(member)));
             }
-            _ if has_other_ca && has_left_this_machine(global, member).await => return Ok(false),
-            _ if has_other_ca => bail!(
-                "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
-                 /var/lib/fleet/identity && systemctl restart fleet\" here"
-            ),
+            _ if is_token_for_other_ca => {
+                ensure!(
+                    was_restored_as_other_cluster(global, member).await,
+                    "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
+                     /var/lib/fleet/identity && systemctl restart fleet\" here"
+                );
+                return Ok(false);
+            }
             Ok(_) => {}
             // the machine has been removed, or the member does not know of it yet
             Err(ClientError::Api {
@@ -131,16 +138,17 @@ async fn reconnect(
             machine.save_access_list(&list)?;
         }
     }
-    identity.members = with_given(members, identity.members);
+    identity.members = addresses_to_save(members, identity.members);
     MachineIdentity::save_members(&machine.identity_directory(), &identity.members)?;
     MachineIdentity::remove_copy_mark(&machine.identity_directory())?;
     Ok(true)
 }
 
-/// Whether this machine's cluster still lists `member`, and is no longer writable. For a member
-/// with another CA, this means that a backup of another cluster was restored there. This machine
-/// may then join it.
-async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> bool {
+/// Whether `member`, which has another CA, has left this machine's cluster through a restore.
+///
+/// For example, m1 and m2 form a cluster, and a backup of another cluster is restored on m1. The
+/// cluster of m2 then still lists m1, and is no longer writable. m2 may follow m1.
+async fn was_restored_as_other_cluster(global: &GlobalOptions, member: &Endpoint) -> bool {
     let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
     let is_member = |known: &Member| {
         [&known.address, &known.hostname].into_iter().any(|name| {
@@ -155,7 +163,7 @@ async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> boo
 
 /// The addresses of the command line, and then the others. A name stays a name, because its address may
 /// change.
-fn with_given(given: &[Endpoint], others: Vec<String>) -> Vec<String> {
+fn addresses_to_save(given: &[Endpoint], others: Vec<String>) -> Vec<String> {
     let mut addresses: Vec<String> = given.iter().map(Endpoint::host_and_port).collect();
     for other in others {
         if !addresses.contains(&other) {
@@ -230,7 +238,7 @@ async fn request_identity(
         ca: response.ca,
         certificate: response.certificate,
         key: key_pair.key,
-        members: with_given(members, response.members),
+        members: addresses_to_save(members, response.members),
         new_authority_key: None,
         is_new_member: true,
     };

@@ -12,8 +12,8 @@ use api_types::v2::{self, OrderResponse};
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::protocol::ORDERS;
-use model::{Event, Verb};
-use records::{Precondition, UnitWrite, WriteOutcome};
+use model::{Event, Rollout, Verb};
+use records::{Precondition, StoredRollout, UnitWrite, WriteOutcome};
 use unitfile::UnitName;
 
 use super::units::put_result;
@@ -53,7 +53,7 @@ pub(crate) async fn post(
         author,
         id: uuid::Uuid::new_v4().simple().to_string().into(),
         serial: u64::MAX,
-        turns: 0,
+        next_turn: 0,
         results: Results::new(),
     };
     for _ in 0..MAX_ATTEMPTS {
@@ -86,8 +86,9 @@ struct OrderWriter<'a> {
     /// The lowest serial number of all attempts. The client waits until each unit reports at least
     /// this number.
     serial: u64,
-    /// The number of rollouts that were written.
-    turns: u32,
+    /// The number of rollouts that were written in all attempts. The rollouts of one request run
+    /// one after the other, by their `turn`.
+    next_turn: u32,
     results: Results,
 }
 
@@ -100,10 +101,10 @@ impl OrderWriter<'_> {
         for name in names {
             match snapshot.cluster.units.get(name) {
                 Some(unit) => units.push(unit),
-                None => drop(
+                None => {
                     self.results
-                        .insert(name.clone(), Err(ApiError::no_such_unit())),
-                ),
+                        .insert(name.clone(), Err(ApiError::no_such_unit()));
+                }
             }
         }
         let withdrawn_jobs = self.api.withdrawn_jobs(&units).await?;
@@ -138,22 +139,35 @@ impl OrderWriter<'_> {
                 machine: None,
             }
         }));
-        if !self.write_units(&writes, serial).await? {
-            return Ok(());
+        // the records of units come first, because a rollout restarts only launched units
+        let are_all_written = self.write_units(&writes, serial).await?;
+        if are_all_written {
+            self.write_rollouts(rollouts, &previous).await?;
         }
+        Ok(())
+    }
+
+    /// Writes the rollouts in their order, and gives their units a result. Stops at the first
+    /// rollout whose `previous` record has changed, so that the next attempt keeps the order.
+    async fn write_rollouts(
+        &mut self,
+        rollouts: Vec<(UnitName, Rollout)>,
+        previous: &BTreeMap<UnitName, StoredRollout>,
+    ) -> Result<(), ApiError> {
         for (service, mut rollout) in rollouts {
-            rollout.turn = self.turns;
+            rollout.turn = self.next_turn;
             let result = match rollout.check_size() {
                 Ok(()) => {
                     let revision = previous.get(&service).map_or(0, |record| record.revision);
                     let (registry, files) = (&self.api.registry, BTreeMap::new());
-                    let written = registry
+                    let is_written = registry
                         .put_rollout(&service, revision, &rollout, &files)
-                        .await;
-                    if !written.map_err(|error| ApiError::registry("writing a rollout", &error))? {
+                        .await
+                        .map_err(|error| ApiError::registry("writing a rollout", &error))?;
+                    if !is_written {
                         return Ok(());
                     }
-                    self.turns += 1;
+                    self.next_turn += 1;
                     Ok(Accepted {
                         status: StatusCode::ACCEPTED,
                         rollout: Some(Arc::clone(&self.id)),

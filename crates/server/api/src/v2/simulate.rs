@@ -133,33 +133,15 @@ fn simulate(
         .pending
         .iter()
         .filter(|unit| pending_now.contains(unit));
-    // the simulated drain is forced, so only the present records show what a real one waits for
     let mut present = Explainer::new(cluster, context);
-    let drain_blocked = hypotheses
-        .iter()
-        .filter_map(|hypothesis| match hypothesis {
-            Hypothesis::Drained(id, _) => Some(id),
-            _ => None,
-        })
-        .flat_map(|id| {
-            let waits = present.drain_waits(cluster, id).into_iter();
-            let stalled = waits.filter(|(_, wait)| wait.is_stalled());
-            let stalled = stalled.map(|(unit, wait)| {
-                (
-                    unit,
-                    format!("the drain would wait for {wait}; --deadline ends the wait"),
-                )
-            });
-            stalled.chain(supposed.drain_blocked(id))
-        });
-    let drain_blocked =
-        BTreeMap::from_iter(drain_blocked.map(|(unit, reason)| (unit.to_string(), reason)));
+    let drain_blocked = drain_blocked_units(cluster, hypotheses, &present, &supposed);
     let mut moves = planned_moves(&plan);
     moves.retain(|planned| !drain_blocked.contains_key(&planned.unit));
     let lost = Vec::from_iter(hypotheses.iter().filter_map(|hypothesis| match hypothesis {
         Hypothesis::Lost(id) => Some(id.as_str()),
         _ => None,
     }));
+    // where the store does not know whether a member is online, its registration decides
     for member in &mut store.members {
         member
             .online
@@ -179,6 +161,32 @@ fn simulate(
         retained: retained_units(cluster, hypotheses, context),
         drain_blocked,
     }
+}
+
+/// Returns the units that would stay on the drained machines, each with the reason.
+fn drain_blocked_units(
+    cluster: &Cluster,
+    hypotheses: &[Hypothesis],
+    present: &Explainer,
+    supposed: &Explainer,
+) -> BTreeMap<String, String> {
+    let mut blocked = BTreeMap::new();
+    for hypothesis in hypotheses {
+        let Hypothesis::Drained(id, _) = hypothesis else {
+            continue;
+        };
+        // the simulated drain is forced, so only the present records show what a real one waits for
+        for (unit, wait) in present.drain_waits(cluster, id) {
+            if wait.is_stalled() {
+                let reason = format!("the drain would wait for {wait}; --deadline ends the wait");
+                blocked.insert(unit.to_string(), reason);
+            }
+        }
+        for (unit, reason) in supposed.drain_blocked(id) {
+            blocked.insert(unit.to_string(), reason);
+        }
+    }
+    blocked
 }
 
 fn arrivals(plan: &Plan) -> Vec<(&UnitName, &MachineId)> {

@@ -71,6 +71,7 @@ async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result
         listed => listed?.candidates,
     };
     print_candidates(unit, all.clone());
+    // an empty ID leaves the choice to the cluster
     let mut machine = match &options.machine {
         Some(text) => crate::machines::find_live(client, text).await?.id,
         None => String::new(),
@@ -116,7 +117,9 @@ async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result
             newest: false,
         },
     };
-    let restarts = options.empty || !machine.is_empty() || !all.first().is_some_and(is_in_place);
+    // if a plain adoption finds the newest data in place, the unit may just keep running
+    let keeps_data = !options.empty && machine.is_empty() && all.first().is_some_and(is_in_place);
+    let restarts = !keeps_data;
     let result = replace_data(client, unit, action, &machine, restarts).await?;
     output::print(&format::with_names(
         &format!("Unit {unit} continues {result}"),
@@ -131,6 +134,16 @@ impl Options {
         self.previous || !self.from.is_empty()
     }
 
+    /// Whether `--from` or `--previous` selects a candidate. Without them, all candidates qualify.
+    fn allows(&self, state: &VolumeCandidate) -> bool {
+        if !self.wants_set_aside() {
+            return true;
+        }
+        let path = state.path.as_ref();
+        let is_named = path.is_some_and(|path| self.from.contains(path)) && !is_in_place(state);
+        is_named || (self.previous && state.previous)
+    }
+
     /// Returns one candidate for each volume. All are on one machine: `machine` if it is not empty,
     /// else the machine that the cluster prefers, or that has the wanted data.
     fn choose<'a>(
@@ -139,14 +152,8 @@ impl Options {
         machine: &str,
     ) -> anyhow::Result<Vec<&'a VolumeCandidate>> {
         let is_selected = |state: &&VolumeCandidate| {
-            let is_named = state
-                .path
-                .as_ref()
-                .is_some_and(|path| self.from.contains(path))
-                && !is_in_place(state);
-            let is_previous = self.previous && state.previous;
             let is_on_machine = machine.is_empty() || state.machine_id == machine;
-            is_on_machine && (!self.wants_set_aside() || is_named || is_previous)
+            is_on_machine && self.allows(state)
         };
         let mut chosen = Vec::from_iter(all.iter().filter(is_selected));
         let preferred = chosen
@@ -166,8 +173,9 @@ impl Options {
         let volumes = all
             .chunk_by(|one, other| one.volume == other.volume)
             .count();
+        let covers_all_volumes = !chosen.is_empty() && chosen.len() == volumes;
         ensure!(
-            !self.wants_set_aside() || chosen.len() == volumes.max(1),
+            covers_all_volumes || !self.wants_set_aside(),
             "no machine that is online has set that data aside; \"fleetctl volume list\" shows \
              what there is"
         );
@@ -175,6 +183,7 @@ impl Options {
     }
 }
 
+/// Whether a candidate is at the volume's own path, which is also the volume's name.
 fn is_in_place(state: &VolumeCandidate) -> bool {
     state.path.as_ref() == Some(&state.volume)
 }

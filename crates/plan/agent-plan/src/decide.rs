@@ -156,75 +156,124 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
     stopping
 }
 
-/// Plans what is read and asked, and the next batch.
-///
-/// Units that became due together are in one batch, so that systemd finds the files of all and can
-/// order their starts. If `web` and `db` are assigned together, `web` waits while the file of `db`
-/// is being read. It does not wait for a unit that became due later.
-///
-/// Returns whether further units are about to become ready for their start.
+/// The units that the next batch may include, or must wait for.
+#[derive(Default)]
+struct BatchCandidates<'a> {
+    changes: Vec<DueChange<'a>>,
+    /// The units whose files are to be removed, sorted by name.
+    removals: Vec<&'a UnitName>,
+    /// The units that await their file or an answer from the records.
+    in_lookup: Vec<&'a Unit>,
+}
+
+struct DueChange<'a> {
+    name: &'a UnitName,
+    unit: &'a Unit,
+    change: &'a Change,
+    /// Whether the batch also prepares the unit's start.
+    may_start: bool,
+}
+
+/// Plans the lookups of units, and the next batch. Returns whether further units are about to
+/// become ready for their start.
 fn change_files(
     draft: &mut Draft<'_>,
     steps: &[Step<'_>],
     due: &[&Step<'_>],
     stopping: &Stopping<'_>,
 ) -> bool {
-    // Sort the units into three lists. Those `in_lookup` await their file or an answer from the
-    // records. Each of the `changes` is `(name, unit, change, may_start)`.
-    let mut in_lookup: Vec<&Unit> = steps.iter().map(|step| step.unit).collect();
-    in_lookup.retain(|unit| matches!(unit.attempt.operation, Some(Operation::Prepare(_))));
-    let (mut changes, mut removals) = (Vec::new(), Vec::new());
-    for Step {
-        name, unit, need, ..
-    } in due
-    {
-        match need {
+    let candidates = collect_candidates(draft, steps, due, stopping);
+    let has_batch = draft.state.units.values().any(is_in_batch);
+    if !has_batch {
+        begin_batch(draft, &candidates);
+    }
+    are_starts_coming(draft.state, &candidates)
+}
+
+/// Collects the candidates for a batch, and plans the lookups, reloads and waits of the due units.
+fn collect_candidates<'a>(
+    draft: &mut Draft<'_>,
+    steps: &[Step<'a>],
+    due: &[&'a Step<'_>],
+    stopping: &Stopping<'_>,
+) -> BatchCandidates<'a> {
+    let mut candidates = BatchCandidates::default();
+    for step in steps {
+        if matches!(step.unit.attempt.operation, Some(Operation::Prepare(_))) {
+            candidates.in_lookup.push(step.unit);
+        }
+    }
+    for &step in due {
+        let (name, unit) = (step.name, step.unit);
+        match &step.need {
             Need::Prepare(hash) => {
                 draft.act(name, Action::Prepare(*hash));
-                in_lookup.push(unit);
+                candidates.in_lookup.push(unit);
             }
             Need::RemoveFile if stop::keeps_file(draft, name) => {
                 draft.wait(name, Wait::OthersStopping)
             }
-            Need::RemoveFile => removals.push(*name),
-            Need::Change(change) if !change.start => changes.push((*name, *unit, change, false)),
-            Need::Change(change) => match start::gate(draft, stopping, name) {
-                Gate::Open => changes.push((*name, *unit, change, true)),
-                Gate::Undecided => in_lookup.push(unit),
-                Gate::Closed(wait) => {
-                    draft.wait(name, wait);
-                    changes.push((*name, *unit, change, false));
+            Need::RemoveFile => candidates.removals.push(name),
+            Need::Change(change) => {
+                let mut may_start = false;
+                if change.start {
+                    match start::gate(draft, stopping, name) {
+                        Gate::Open => may_start = true,
+                        Gate::Closed(wait) => draft.wait(name, wait),
+                        Gate::Undecided => {
+                            candidates.in_lookup.push(unit);
+                            continue;
+                        }
+                    }
                 }
-            },
+                candidates.changes.push(DueChange {
+                    name,
+                    unit,
+                    change,
+                    may_start,
+                });
+            }
             Need::Reload => draft.act(name, Action::ReloadUnit),
             Need::Fetch(_) | Need::Stop(_) | Need::Start => {}
         }
     }
-    // a unit that waits or has failed before holds up no other
-    let is_unhindered = |unit: &&Unit| unit.wait.is_none() && unit.attempt.failure.is_none();
-    in_lookup.retain(is_unhindered);
-    let in_batch = draft.state.units.values().filter(|unit| is_in_batch(unit));
-    let to_start = changes.iter().filter(|(.., may_start)| *may_start);
-    let coming = in_batch.chain(to_start.map(|(_, unit, ..)| *unit));
-    let mut coming = coming
-        .filter(is_unhindered)
-        .chain(in_lookup.iter().copied());
-    let has_next_batch = coming.any(|unit| unit.goal.intent.is_run());
-    // Begin the next batch only when the present one has ended.
-    if draft.state.units.values().any(is_in_batch) {
-        return has_next_batch;
-    }
-    for name in &removals {
-        let is_referenced = name.is_template() && is_referenced(draft.state, name, &removals);
+    candidates.in_lookup.retain(|unit| may_delay_others(unit));
+    candidates
+}
+
+/// Plans the actions of the next batch.
+///
+/// Units that became due together are in one batch, so that systemd finds the files of all and can
+/// order their starts. If `web` and `db` are assigned together, `web` waits while the file of `db`
+/// is being read. It does not wait for a unit that became due later.
+fn begin_batch(draft: &mut Draft<'_>, candidates: &BatchCandidates<'_>) {
+    let removals = &candidates.removals;
+    for name in removals {
+        let is_referenced = name.is_template() && is_referenced(draft.state, name, removals);
         draft.act(name, Action::RemoveFile { is_referenced });
     }
-    let oldest_lookup = in_lookup.iter().map(|unit| unit.goal.due_since).min();
-    for (name, unit, change, may_start) in changes {
-        if oldest_lookup.is_none_or(|oldest| unit.goal.due_since < oldest) {
-            change_unit(draft, name, unit, change, may_start);
+    let in_lookup = candidates.in_lookup.iter();
+    let oldest_lookup = in_lookup.map(|unit| unit.goal.due_since).min();
+    for due in &candidates.changes {
+        if oldest_lookup.is_none_or(|oldest| due.unit.goal.due_since < oldest) {
+            change_unit(draft, due.name, due.unit, due.change, due.may_start);
         }
     }
-    has_next_batch
+}
+
+/// Whether the present batch or a later one is about to make a unit ready for its start.
+fn are_starts_coming(state: &State, candidates: &BatchCandidates<'_>) -> bool {
+    let is_awaited = |unit: &Unit| unit.goal.intent.is_run() && may_delay_others(unit);
+    let mut units = state.units.values();
+    let mut changes = candidates.changes.iter();
+    units.any(|unit| is_in_batch(unit) && is_awaited(unit))
+        || changes.any(|due| due.may_start && is_awaited(due.unit))
+        || candidates.in_lookup.iter().copied().any(is_awaited)
+}
+
+/// Whether other units may wait for this one. They do not if it waits itself, or has failed.
+fn may_delay_others(unit: &Unit) -> bool {
+    unit.wait.is_none() && unit.attempt.failure.is_none()
 }
 
 fn is_in_batch(unit: &Unit) -> bool {

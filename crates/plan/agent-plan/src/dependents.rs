@@ -1,4 +1,7 @@
 //! Follows the units that systemd stops together with another one, and starts them again with it.
+//!
+//! For example, web has `Requires=db.service`. When fleetd stops db for an update, systemd stops
+//! web too, but the next start of db does not bring web back. fleetd therefore starts web itself.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,6 +50,8 @@ pub(crate) fn cause_of_stop<'a>(units: &'a Units, name: &UnitName) -> Option<&'a
 
 /// Makes a start due for units that were stopped together with another one that is back. systemd
 /// starts them only if it restarts the other unit itself.
+///
+/// A unit whose `Address=` was not up in time waits for nothing: its own start brings that back.
 pub(crate) fn start_again(state: &mut State, now: Duration) {
     let triggered = triggered_units(&state.units);
     let mut awaited = BTreeSet::new();
@@ -54,12 +59,11 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
     for (name, unit) in &state.units {
         let dependency = unit.awaited_dependency();
         awaited.extend(dependency);
-        let is_back = |dependency| is_back(state, &triggered, dependency, unit, now);
-        if unit.goal.intent.is_run()
+        let may_start = unit.goal.intent.is_run()
             && unit.is_settled()
-            && unit.launch.next_try().is_none_or(|time| time <= now)
-            && (unit.is_down_for_address() || dependency.is_some_and(is_back))
-        {
+            && unit.launch.next_try().is_none_or(|time| time <= now);
+        let is_back = |dependency| is_back(state, &triggered, dependency, unit, now);
+        if may_start && (unit.is_down_for_address() || dependency.is_some_and(is_back)) {
             due.push(name.clone());
         }
     }
@@ -72,7 +76,8 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
     }
 }
 
-/// Whether a dependency has been started again, or is about to be.
+/// Whether the dependency `name` has been started again, or is about to be. Its next step decides
+/// first, and then its status in systemd. A dependency outside of the cluster has only the status.
 fn is_back(
     state: &State,
     triggered: &BTreeSet<&UnitName>,
@@ -81,8 +86,9 @@ fn is_back(
     now: Duration,
 ) -> bool {
     let unit = state.units.get(name);
-    let step = unit.and_then(|unit| Some((unit, need(unit, triggered.contains(name))?)));
-    if let Some((unit, step)) = &step {
+    if let Some(unit) = unit
+        && let Some(step) = need(unit, triggered.contains(name))
+    {
         let is_due = unit.attempt.operation.is_none()
             && unit.attempt.next_at().is_some_and(|time| time <= now)
             && state.basis == Basis::Confirmed;

@@ -60,12 +60,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         let order = intent.hash().and(intents.orders.get(name).copied());
         has_changed |= follow_order(unit, order, intents.basis, now, &mut note);
         has_changed |= follow_reload(unit, &mut note);
-        // a socket or path unit that fails just after the update of its service gets one more start
-        if unit.has_failed() && unit.retry_until.take().is_some_and(|until| now < until) {
-            unit.start_again(now);
-            note(Note::NotLaunched);
-            has_changed = true;
-        }
+        has_changed |= retry_failed_trigger(unit, now, &mut note);
         if unit.restart_backoff.take_due(now) && unit.goal.intent.is_run() {
             unit.advance(Transition::RestartDue);
             unit.goal.due_since = now;
@@ -129,28 +124,35 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
         unit.goal.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
         unit.goal.due_since = now;
         let is_obsolete_wait = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
+        let ended_wait = unit.wait.take_if(is_obsolete_wait);
         // the intent changes the published state only if it ends a wait, or if the unit's files are
         // not in place
-        has_changed =
-            unit.wait.take_if(is_obsolete_wait).is_some() || unit.file.present_hash().is_none();
+        has_changed = ended_wait.is_some() || unit.file.present_hash().is_none();
     }
     unit.next_version
         .take_if(|version| Some(version.hash) != intent.hash());
-    let must_stop = unit.origin.has_lost_claim && unit.may_be_up();
-    let attempt = &mut unit.attempt;
-    let is_obsolete = attempt.intent != intent;
-    if is_obsolete || basis == Basis::Outdated {
-        attempt
-            .operation
-            .take_if(|operation| *operation == Operation::ReadyToStart);
+    drop_obsolete_operation(unit, basis);
+    if unit.attempt.intent != intent && unit.attempt.failure.is_some() {
+        // forget the failure, because the new intent may succeed
+        unit.attempt.failure = None;
+        has_changed = true;
     }
-    // abandon a fetch: it may take long, and must not delay a stop or another version
-    let is_fetch = |operation: &mut Operation| matches!(operation, Operation::Fetch(_));
-    attempt
-        .operation
-        .take_if(|operation| (is_obsolete || must_stop) && is_fetch(operation));
-    // forget the failure, because the new intent may succeed
-    has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
+    has_changed
+}
+
+/// Abandons a prepared start or a fetch that is no longer wanted. Other operations run to their end.
+fn drop_obsolete_operation(unit: &mut Unit, basis: Basis) {
+    let has_other_intent = unit.attempt.intent != unit.goal.intent;
+    let must_stop = unit.origin.has_lost_claim && unit.may_be_up();
+    let is_obsolete = match unit.attempt.operation {
+        Some(Operation::ReadyToStart) => has_other_intent || basis == Basis::Outdated,
+        // a fetch may take long, and must not delay a stop or another version
+        Some(Operation::Fetch(_)) => has_other_intent || must_stop,
+        _ => false,
+    };
+    if is_obsolete {
+        unit.attempt.operation = None;
+    }
 }
 
 /// Makes another start due if the unit is down and a client has asked for it. Returns whether there
@@ -162,11 +164,13 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
     let Intent::Run { start_request, .. } = unit.goal.intent else {
         return false;
     };
-    let handled = unit.goal.start_request;
     // write no note for a unit without files: the note is one of them, and is removed with them
-    if unit.file.version().is_none()
-        || handled.is_some_and(|handled| start_request <= handled || unit.attempt.is_changing())
-    {
+    if unit.file.version().is_none() {
+        return false;
+    }
+    // `None` until the agent has seen a first value, which it then only records
+    let handled = unit.goal.start_request;
+    if handled.is_some_and(|handled| start_request <= handled || unit.attempt.is_changing()) {
         return false;
     }
     unit.goal.start_request = Some(start_request);
@@ -186,9 +190,10 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
 /// Gives a failed service another start if its volume is being replaced, because it may work with
 /// the new data. Returns whether a start has become due.
 fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
-    if unit.attempt.is_changing() || !std::mem::take(&mut unit.goal.gets_other_data) {
+    if unit.attempt.is_changing() || !unit.goal.gets_other_data {
         return false;
     }
+    unit.goal.gets_other_data = false;
     let is_service = unit.spec().is_some_and(|spec| !spec.requirements.is_job);
     let has_failed = unit.phase.is_launched() && !unit.may_be_up() && unit.launch.ending.is_none();
     let starts = is_service && has_failed && unit.goal.intent.is_run();
@@ -200,7 +205,23 @@ fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)
     starts
 }
 
-/// Takes the latest order, and ends it if it needs no action. Returns whether an order has ended.
+/// Gives a socket or path unit one more start if it fails just after the update of its service.
+/// Returns whether a start has become due.
+fn retry_failed_trigger(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
+    if !unit.has_failed() {
+        return false;
+    }
+    let retry_until = unit.retry_until.take();
+    let retries = retry_until.is_some_and(|until| now < until);
+    if retries {
+        unit.start_again(now);
+        note(Note::NotLaunched);
+    }
+    retries
+}
+
+/// Takes the latest order, and ends it if it needs no action. Returns whether the unit's state has
+/// changed: an order has ended, or a unit without files has got another order.
 fn follow_order(
     unit: &mut Unit,
     order: Option<Order>,
@@ -218,8 +239,10 @@ fn follow_order(
         unit.orders.adopt();
     }
     if let Some(order) = unit.orders.open() {
-        // forget the failure, because the new order may succeed
-        unit.attempt.failure.take_if(|_| is_new);
+        if is_new {
+            // forget the failure, because the new order may succeed
+            unit.attempt.failure = None;
+        }
         let is_down = !unit.may_be_up();
         // the last argument of `finish` is the failure, so an empty text means success
         match order.verb {

@@ -1,4 +1,8 @@
 //! Converts a service to a `.container`: its image and command, and the order of the other parts.
+//!
+//! Each step *takes* the keys that it converts out of the service's node, and `report_rest` reports
+//! the keys that remain. A *report* names something that the converted files lack. A *note* names
+//! something that works differently than with Compose.
 
 use std::path::Path;
 
@@ -185,15 +189,18 @@ impl Converter<'_> {
         path
     }
 
+    /// Converts `entrypoint` and `command`. Only the program becomes `Entrypoint=`; its arguments
+    /// precede the command in `Exec=`. An empty `entrypoint` clears that of the image.
     fn convert_command(&mut self, service: &mut Node, unit: &mut Unit) {
-        let mut words = Vec::new();
+        let mut words: Vec<String> = Vec::new();
         let entrypoint = service.take("entrypoint");
         if let Some(entrypoint) = entrypoint.filter(|node| !matches!(node.value, Value::Null)) {
-            words = self.words(&entrypoint);
-            match (!words.is_empty()).then(|| words.remove(0)) {
+            let mut entrypoint = self.words(&entrypoint).into_iter();
+            match entrypoint.next() {
                 Some(program) if !program.is_empty() => unit.add("Entrypoint", &program),
                 _ => unit.add_argument("--entrypoint="),
             }
+            words.extend(entrypoint);
         }
         if let Some(command) = service.take("command") {
             words.extend(self.words(&command));
@@ -209,6 +216,7 @@ impl Converter<'_> {
         if let Value::List(items) = &command.value {
             return Vec::from_iter(items.iter().map(|item| item.text().to_owned()));
         }
+        // `word` is `None` between words, so that `""` can give an empty word
         let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
         let mut chars = command.text().chars();
         while let Some(char) = chars.next() {

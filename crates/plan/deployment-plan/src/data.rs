@@ -5,7 +5,8 @@
 //! its machine. The *target* here is the deployment to which an undo returns.
 
 use model::deployment::{
-    Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, UnitBackup,
+    Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, SetRecord,
+    UnitBackup,
 };
 use model::protocol::{DATA_STEPS, SET_ASIDE};
 use model::volume::State;
@@ -70,9 +71,9 @@ pub(crate) fn steps(cluster: &Cluster, request: &Request, due: &[UnitBackup]) ->
 /// The exception is the same undo without data, which would start the old programs on the new data.
 pub(crate) fn check_replacement(latest: &Deployment, request: &Request) -> Option<PlanError> {
     let (_, step) = latest.due_step().filter(|_| latest.has_reached_units())?;
-    let drops_data = request.undoes == latest.undoes && request.restores.is_empty();
-    let is_replacing = step.is_restore() && step.problem().is_none();
-    (is_replacing || drops_data).then_some(PlanError::Restoring(latest.number))
+    let is_same_undo_without_data = request.undoes == latest.undoes && request.restores.is_empty();
+    let is_restoring = step.is_restore() && step.problem().is_none();
+    (is_restoring || is_same_undo_without_data).then_some(PlanError::Restoring(latest.number))
 }
 
 impl Request {
@@ -90,22 +91,10 @@ impl Request {
         let (Some(set), Some(target)) = (cluster.sets.get(&self.set), self.undoes) else {
             return Err(UndoError::UnknownSet(self.set));
         };
-        let latest = set.latest().map_or(0, |deployment| deployment.number);
-        let undone =
-            (target + 1..=latest).map(|number| set.get(number).ok_or(UndoError::NotKept(number)));
-        let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
-        undone.retain(|deployment| deployment.has_reached_units());
-        // skip deployments that were rolled back completely, because the target's programs kept
-        // writing after them
-        while let [first, next, ..] = undone[..]
-            && next.undoes.is_none()
-            && has_left_nothing(cluster, first)
-        {
-            undone.remove(0);
-        }
+        let undone = undone_deployments(cluster, set, target)?;
         let first = undone.first().ok_or(UndoError::NothingSince(target))?;
         self.restores = if first.restores_data() {
-            self.replaced_by(first, target, cluster)?
+            self.reverse_restores(first, target, cluster)?
         } else {
             backups_of(first)
                 .filter(|backup| !backup.id.is_empty())
@@ -126,38 +115,29 @@ impl Request {
                 return Err(UndoError::NoBackupOf(first.number, unit.clone()));
             }
         }
-        // note the generations that the restore replaces, so that another undo can return to them
-        for UnitBackup {
-            unit,
-            volume,
-            replaced,
-            ..
-        } in &mut self.restores
-        {
+        for restore in &mut self.restores {
+            let unit = &restore.unit;
             let requirements = Requirements::from_unit_file(unit, &self.units[unit].file);
             let volumes = requirements.managed_volumes();
-            match volumes.filter(|volumes| volumes.names.contains(volume)) {
-                Some(volumes) if volumes.dump.is_some() => {
-                    return Err(UndoError::Dump(unit.clone()));
-                }
-                Some(volumes) => {
-                    let generation = |name| Some(cluster.volumes.managed(name)?.generation);
-                    *replaced = volumes
-                        .names
-                        .iter()
-                        .map(generation)
-                        .collect::<Option<_>>()
-                        .unwrap_or_default();
-                }
-                None => return Err(UndoError::NoBackupOf(first.number, unit.clone())),
+            let Some(volumes) = volumes.filter(|volumes| volumes.names.contains(&restore.volume))
+            else {
+                return Err(UndoError::NoBackupOf(first.number, unit.clone()));
+            };
+            if volumes.dump.is_some() {
+                return Err(UndoError::Dump(unit.clone()));
             }
+            // Note the generations that the restore replaces, so that another undo can return to
+            // them. The list stays empty if one of the volumes has no record.
+            let generation = |name| Some(cluster.volumes.managed(name)?.generation);
+            let generations: Option<Vec<u64>> = volumes.names.iter().map(generation).collect();
+            restore.replaced = generations.unwrap_or_default();
         }
         Ok(self)
     }
 
     /// Returns the restores that bring back the data which the earlier `undo` has replaced. This
     /// needs `--to`, so that repeating an undo does not reverse it by accident.
-    fn replaced_by(
+    fn reverse_restores(
         &self,
         undo: &Deployment,
         target: u64,
@@ -170,19 +150,40 @@ impl Request {
                 ..UnitBackup::new(restored.unit.clone(), restored.volume.clone())
             },
         ));
-        if cluster.machine_without(SET_ASIDE).is_some()
-            || reversed.iter().any(|backup| backup.set_aside.is_empty())
-        {
-            Err(UndoError::Restored(undo.number))
-        } else if self.is_target_given {
-            reversed
-                .iter()
-                .try_for_each(|data| check_within_reach(cluster, data))?;
-            Ok(reversed)
-        } else {
-            Err(UndoError::NeedsTarget(undo.number, target))
+        let knows_replaced_data = reversed.iter().all(|backup| !backup.set_aside.is_empty());
+        if !knows_replaced_data || cluster.machine_without(SET_ASIDE).is_some() {
+            return Err(UndoError::Restored(undo.number));
         }
+        if !self.is_target_given {
+            return Err(UndoError::NeedsTarget(undo.number, target));
+        }
+        for data in &reversed {
+            check_within_reach(cluster, data)?;
+        }
+        Ok(reversed)
     }
+}
+
+/// The deployments whose effect on the data an undo to `target` takes back, oldest first.
+fn undone_deployments<'a>(
+    cluster: &Cluster,
+    set: &'a SetRecord,
+    target: u64,
+) -> Result<Vec<&'a Deployment>, UndoError> {
+    let latest = set.latest().map_or(0, |deployment| deployment.number);
+    let undone =
+        (target + 1..=latest).map(|number| set.get(number).ok_or(UndoError::NotKept(number)));
+    let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
+    undone.retain(|deployment| deployment.has_reached_units());
+    // skip deployments that were rolled back completely, because the target's programs kept
+    // writing after them
+    while let [first, next, ..] = undone[..]
+        && next.undoes.is_none()
+        && has_left_nothing(cluster, first)
+    {
+        undone.remove(0);
+    }
+    Ok(undone)
 }
 
 /// Checks that the data was set aside on the present holder, which carries the step out.

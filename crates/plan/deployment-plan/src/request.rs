@@ -174,19 +174,8 @@ impl Request {
         for unit in content.units.iter().filter(|unit| unit.is_present()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
             let file = with_kept_credentials(&stored.file, &kept);
-            // Load an earlier job without running it: an old migration must not run on the new
-            // schema. A job is still due, and does run, if `target` was to run it and no deployment
-            // has succeeded in that since.
-            let is_old_job = Kind::of(&unit.name, &file) == Kind::Job { remains: false }
-                && cluster.units.get(&unit.name).is_some_and(|present| {
-                    present.hash != file.hash()
-                        && present
-                            .requirements
-                            .as_ref()
-                            .is_none_or(|requirements| !requirements.global)
-                        && !is_due(cluster, record, target, present)
-                });
-            let state = if is_old_job {
+            // load an outdated job without running it
+            let state = if is_outdated_job(cluster, record, target, &unit.name, &file) {
                 unit.state.min(DesiredState::Loaded)
             } else {
                 unit.state
@@ -222,6 +211,27 @@ impl Request {
     }
 }
 
+/// Whether `file` is an earlier version of a job, which an undo to `target` must not run.
+///
+/// For example, the migration of deployment 4 must not run on the schema that deployment 5 has
+/// left. It does run if it is still due: 4 was to run it, and no deployment has succeeded in that.
+fn is_outdated_job(
+    cluster: &Cluster,
+    record: &SetRecord,
+    target: &Deployment,
+    name: &UnitName,
+    file: &UnitFile,
+) -> bool {
+    let Some(present) = cluster.units.get(name) else {
+        return false;
+    };
+    let is_job = Kind::of(name, file) == Kind::Job { remains: false };
+    let requirements = present.requirements.as_ref();
+    let is_global = requirements.is_some_and(|requirements| requirements.global);
+    is_job && !is_global && present.hash != file.hash() && !is_due(cluster, record, target, present)
+}
+
+/// Returns `file` with the versions of the `kept` credentials in place of those that it names.
 fn with_kept_credentials(
     file: &Arc<UnitFile>,
     kept: &BTreeMap<&str, &DeployedCredential>,

@@ -1,4 +1,4 @@
-//! What each change of a rollout means for the units that a request has asked it for.
+//! Turns the successive states of a rollout into events about the units of one request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,11 +60,13 @@ impl FollowedRollout {
             false
         });
         if let Some(failure) = &rollout.failure
-            && !std::mem::replace(&mut self.has_failed, true)
+            && !self.has_failed
         {
+            self.has_failed = true;
             events.push(RolloutEvent::Failed(failure.clone()));
         }
         if rollout.state == Phase::Failed {
+            // a failed rollout fails all its units, even those that were reported as updated
             self.remaining.append(&mut self.updated);
             let mut units = Vec::from_iter(self.remaining.iter().cloned());
             // a rollout without a verb is an update; a restart or reload has nothing to roll back
@@ -73,9 +75,9 @@ impl FollowedRollout {
             } else {
                 units.retain(|unit| has(unit, Progress::Waiting));
                 let has_global = units.iter().any(|unit| targets_of(unit).len() > 1);
-                events.extend(
-                    (!units.is_empty()).then_some(RolloutEvent::NotReached(units, has_global)),
-                );
+                if !units.is_empty() {
+                    events.push(RolloutEvent::NotReached(units, has_global));
+                }
             }
         } else if rollout.state == Phase::Succeeded {
             let remaining = self.remaining.iter().cloned();
@@ -93,7 +95,8 @@ impl FollowedRollout {
     }
 }
 
-/// The machines of a unit, once it has had its turn on all that are not lost.
+/// The machines on which a unit was updated. `None` if there are none, or while one of its targets
+/// is unfinished. Pending targets, as on lost machines, and superseded ones count as finished.
 fn machines_after_turn(targets: &[&RolloutUnit]) -> Option<Vec<String>> {
     use Progress::{Done, Pending, Superseded};
     let is_over =

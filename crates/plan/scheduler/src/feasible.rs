@@ -121,9 +121,7 @@ impl<'a> View<'a> {
 
     /// Whether the machine accepts the unit as a new placement (rule 2).
     ///
-    /// The first checks apply to every unit. Global units skip the last four: unwritable unit
-    /// files, a network problem, a cordon and recent failures. A unit whose data is on the machine
-    /// skips the last three.
+    /// Global units and units whose data is on the machine skip the last checks, such as the cordon.
     pub(crate) fn check_availability(
         self,
         unit: UnitKey,
@@ -164,17 +162,18 @@ impl<'a> View<'a> {
         if !machine.unwritable_units.is_empty() {
             return Err(Refusal::UnitFilesUnwritable);
         }
-        if let Some(problem) = member.and_then(|member| member.network_problem.as_ref())
-            && !has_its_data
-        {
+        if has_its_data {
+            return Ok(());
+        }
+        if let Some(problem) = member.and_then(|member| member.network_problem.as_ref()) {
             return Err(Refusal::NetworkBroken(problem.clone()));
         }
-        if let Some(cordon) = machine.cordon().filter(|_| !has_its_data) {
+        if let Some(cordon) = machine.cordon() {
             return Err(Refusal::Cordoned(cordon.reason.clone()));
         }
         match self.recent_attempt(unit, &machine.id) {
             // an attempt with a condition was skipped, not failed: see `check_conditions`
-            Some(attempt) if attempt.condition.is_empty() && !has_its_data => {
+            Some(attempt) if attempt.condition.is_empty() => {
                 let limit = requirements.reschedule_after;
                 Err(Refusal::FailedRepeatedly(limit.unwrap_or(attempt.count)))
             }
@@ -204,7 +203,7 @@ impl<'a> View<'a> {
 
     /// Checks `MachineOf=`: the named units are on the machine, or come with `companions`. A
     /// pattern needs one matching unit there, and with `all:` every matching unit. The unit itself
-    /// never counts.
+    /// never counts: web@1 with `MachineOf=all:web@*` needs web@2 and web@3, if there are three.
     pub(crate) fn check_peers(
         self,
         unit: UnitKey,
@@ -220,12 +219,9 @@ impl<'a> View<'a> {
                 .iter()
                 .filter(|&&other| other != unit && is_matching(other));
             let present = placed - usize::from(counts_itself) + coming.count();
-            let required = if peer.all {
-                self.snapshot.patterns[pattern].matching_units - usize::from(matches_itself)
-            } else {
-                present
-            };
-            present > 0 && present == required
+            let in_cluster =
+                || self.snapshot.patterns[pattern].matching_units - usize::from(matches_itself);
+            present > 0 && (!peer.all || present == in_cluster())
         };
         let mut peers = self.snapshot.units[unit].peers();
         let missing = peers.find(|&(pattern, peer)| {

@@ -48,7 +48,9 @@ impl<'a> Step<'a> {
         let is_restoring = self.rollout.phase == Phase::Restoring;
         // steps 3 and 4, or a rollback: keep the doubles only while targets still have to change
         if !present.is_empty() && (self.rollout.urgent || is_restoring || self.is_changing()) {
-            needed.extend(kept.filter(|_| self.is_changing() || self.is_due()));
+            if self.is_changing() || self.is_due() {
+                needed.extend(kept);
+            }
             return Some(true);
         }
         // this rollout has replaced one in step 3, whose doubles may be all that serves
@@ -58,15 +60,18 @@ impl<'a> Step<'a> {
         }
         let pairs = self.pairs();
         let serves = |id| readiness(self.cluster, id) == Readiness::Ready;
-        if pairs.is_empty() || (present.is_empty() && !self.rollout.targets.keys().any(serves)) {
+        // a service that is down anyway is updated without doubles
+        let is_down = || present.is_empty() && !self.rollout.targets.keys().any(serves);
+        if pairs.is_empty() || is_down() {
             return None;
         }
-        // steps 1 and 2: start all doubles together, or the first one would take all requests
-        let is_free = |pair: &Pair| match self.cluster.units.get(&pair.double) {
+        // Steps 1 and 2: start all doubles together, or the first one would take all requests. So
+        // wait while a double of another version still has one of the names.
+        let is_name_available = |pair: &Pair| match self.cluster.units.get(&pair.double) {
             Some(unit) => unit.hash == pair.version && unit.desired == DesiredState::Launched,
             None => observer.is_removed(&pair.double),
         };
-        if !pairs.iter().all(is_free) {
+        if !pairs.iter().all(is_name_available) {
             return Some(false);
         }
         needed.extend(pairs.iter().map(|pair| (pair.double.clone(), pair.version)));
@@ -121,7 +126,11 @@ impl<'a> Step<'a> {
             let file = &cluster.files.get(&target.to)?.file;
             let asks = Requirements::update_order_of(file) == UpdateOrder::BlueGreen
                 && !Requirements::from_unit_file(&id.unit, file).stand_in_lacks_data();
-            let double = (asks && restarts(id)).then(|| double(&id.unit))??;
+            if !asks || !restarts(id) {
+                return None;
+            }
+            let double = double(&id.unit)?;
+            // a unit of a user may have the double's name
             let is_ours = cluster.units.get(&double).is_none_or(Unit::is_double);
             is_ours.then(|| Pair {
                 target: id.unit.clone(),

@@ -23,6 +23,32 @@ const ON_MACHINE: [&str; 7] = [
 /// Where programs keep data.
 const DATA: &str = "/data /dev /home /media /mnt /opt /root /run /srv /tmp /var";
 
+/// The program whose arguments are being read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Program {
+    Systemctl,
+    /// podman or Docker.
+    Engine,
+    Other,
+}
+
+impl Program {
+    /// The program that gets the words after `word`.
+    fn after(self, word: &str) -> Program {
+        if word.ends_with("systemctl") {
+            Program::Systemctl
+        } else if is_engine(word) {
+            Program::Engine
+        } else if self == Program::Engine && (word == "run" || word.contains("--")) {
+            // The words after `run`, or after a name with a namespace, are for the container. In
+            // `podman exec staging--db psql shop`, `shop` is not one of podman's names.
+            Program::Other
+        } else {
+            self
+        }
+    }
+}
+
 impl Footprint {
     pub(super) fn add_mentions(&mut self, file: &UnitFile) {
         for UnitOption {
@@ -115,37 +141,33 @@ impl Footprint {
     /// Adds the units in a text, and what it asks `systemctl` or `podman` to act on.
     fn add_units(&mut self, text: &str) {
         for command in text.split([';', '&', '|']) {
-            let mut program = "";
+            let mut program = Program::Other;
             for word in
                 words(command).filter(|word| !word.starts_with('*') && !word.starts_with("--"))
             {
-                // `systemctl restart db` means `db.service`
-                let short = program
-                    .ends_with("systemctl")
-                    .then(|| format!("{word}.service"));
-                for name in short.into_iter().chain([word.to_owned()]) {
-                    let template = UnitName::parse(&name).ok().and_then(|unit| unit.template());
-                    let names = template
-                        .map(|template| template.to_string())
-                        .into_iter()
-                        .chain([name]);
-                    self.add(
-                        Usage::Names,
-                        names.filter(|name| name.contains('.')).map(Resource::Unit),
-                    );
+                self.add_unit_name(word);
+                match program {
+                    // `systemctl restart db` means `db.service`
+                    Program::Systemctl => self.add_unit_name(&format!("{word}.service")),
+                    Program::Engine => {
+                        let kinds = [Resource::Container, Resource::Pod, Resource::Volume];
+                        self.add(Usage::Names, kinds.map(|kind| kind(word.to_owned())));
+                    }
+                    Program::Other => {}
                 }
-                if is_engine(program) {
-                    let kinds = [Resource::Container, Resource::Pod, Resource::Volume];
-                    self.add(Usage::Names, kinds.map(|kind| kind(word.to_owned())));
-                }
-                // The words after `run`, or after a prefixed name such as `staging--db`, are not
-                // for the engine. Replacing `program` stops reading them as podman's names.
-                let ends_engine_arguments =
-                    is_engine(program) && (word == "run" || word.contains("--"));
-                if ends_engine_arguments || word.ends_with("systemctl") || is_engine(word) {
-                    program = word;
-                }
+                program = program.after(word);
             }
+        }
+    }
+
+    /// Adds a word with a dot as the name of a unit, and the template if it is an instance.
+    fn add_unit_name(&mut self, name: &str) {
+        if !name.contains('.') {
+            return;
+        }
+        self.add(Usage::Names, [Resource::Unit(name.to_owned())]);
+        if let Some(template) = UnitName::parse(name).ok().and_then(|unit| unit.template()) {
+            self.add(Usage::Names, [Resource::Unit(template.to_string())]);
         }
     }
 }

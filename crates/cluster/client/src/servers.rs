@@ -145,14 +145,13 @@ impl Servers {
     }
 }
 
-/// The server has accepted the connection, so its address and port are right.
+/// The TLS handshake has timed out. The server has accepted the connection, so its address and port
+/// are right.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the connection was accepted, but TLS got no answer within {seconds}s (--request-timeout): fleetd \
      hangs, or the network loses large packets (MTU)"
 )]
-/// The TLS handshake has timed out. The server has accepted the connection, so its address and port
-/// are right.
 pub struct HandshakeTimeout {
     seconds: f64,
 }

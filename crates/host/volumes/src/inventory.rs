@@ -22,7 +22,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::files::{has_entries, size};
-use crate::ledger::Entries;
+use crate::ledger::{Entries, Entry};
 use crate::machine::Lock;
 use crate::place::{Layout, Place, Volume, podman_volumes};
 use crate::task::{Task, Upkeep, is_installed};
@@ -186,7 +186,7 @@ impl Volumes {
         Ok(inotify)
     }
 
-    /// Notes which unit uses each volume.
+    /// Notes in the ledger which unit uses each volume; of several units, the first.
     pub(crate) async fn note_users(&self) -> io::Result<()> {
         let Some(users) = self.link.users.borrow().clone() else {
             return Ok(());
@@ -195,12 +195,11 @@ impl Volumes {
             let mut in_use = BTreeSet::new();
             for user in users.iter().filter(|user| user.is_assigned || user.is_up) {
                 let spec = &user.version.spec;
-                for name in spec
-                    .requirements
-                    .volume_names()
-                    .iter()
-                    .filter(|name| in_use.insert(*name))
-                {
+                for name in spec.requirements.volume_names() {
+                    let is_first_user = in_use.insert(name);
+                    if !is_first_user {
+                        continue;
+                    }
                     let entry = all.entry(name.clone()).or_default();
                     if !entry.is_in_use {
                         entry.used = unix_time().as_secs();
@@ -215,7 +214,8 @@ impl Volumes {
         self.ledger.update_all(note).await
     }
 
-    /// Measures directories of this machine: a volume, or what was set aside at a path.
+    /// Measures directories of this machine: what was set aside at each path or, for an empty path,
+    /// the volume itself.
     #[boxed::future]
     pub async fn sizes(&self, wanted: Vec<(VolumeName, String)>) -> Vec<Option<u64>> {
         let deadline = Instant::now() + MEASURING_TIME;
@@ -249,13 +249,16 @@ fn scan(
 ) -> (BTreeMap<VolumeName, InventoryEntry>, Option<FileWatch>) {
     let inotify = FileWatch::new().ok();
     let watch = |path: &Path| {
+        let Some(inotify) = &inotify else {
+            return;
+        };
         let flags = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE;
         // watch the nearest ancestor that exists, which reports when the next level is created
-        let _ = path.ancestors().find(|path| {
-            inotify
-                .iter()
-                .all(|inotify| inotify.add(path, flags).is_ok())
-        });
+        for ancestor in path.ancestors() {
+            if inotify.add(ancestor, flags).is_ok() {
+                break;
+            }
+        }
     };
     // watch for new images, which the task of a replica creates without telling the keeper
     watch(images::DIRECTORY.as_ref());
@@ -263,52 +266,62 @@ fn scan(
     names.extend(entries.keys().cloned());
     let volumes = names.into_iter().filter_map(|name| {
         let entry = entries.get(&name).cloned().unwrap_or_default();
-        let place = Place::find(&Volume {
-            name: name.clone(),
-            layout: entry.layout,
-        })
-        .ok()?;
-        // whether an empty directory counts as the volume; it may be just the mount point of an
-        // unmounted image
-        let counts_if_empty = || match (entry.custody.held, entry.custody.size) {
-            // held in an image
-            (Some(_), Some(_)) => place.has_subvolume(),
-            // held as a plain directory
-            (Some(_), None) => place.directory.is_dir(),
-            (None, _) => {
-                entry.is_in_use && records.managed(&name).is_none() && place.directory.is_dir()
-            }
-        };
-        let has_data = || has_entries(&place.directory) || counts_if_empty();
-        // look again after adding the watch, so that data which appears in between is not missed
-        let absent = !has_data() && {
-            watch(&place.directory);
-            !has_data()
-        };
-        // watch for snapshots that the task of a replica sets aside without telling the keeper
-        if entry.has_copy {
-            watch(&place.work);
-        }
-        let old = place.old_directories();
-        let is_managed = |path: &Path| {
-            path.starts_with(images::DIRECTORY)
-                || records.contain(&Subject::File(path.to_string_lossy().into_owned()))
-        };
-        let outside_link = entry
-            .custody
-            .held
-            .and_then(|_| outside_links::find(&place.directory, is_managed));
-        let found = InventoryEntry {
-            outside_link,
-            unit: entry.unit,
-            used: entry.used,
-            absent,
-            full: place.is_full(),
-            old,
-        };
-        (!absent || !found.old.is_empty()).then_some((name, found))
+        let found = inspect(&name, entry, records, &watch)?;
+        Some((name, found))
     });
     (volumes.collect(), inotify)
+}
+
+/// Describes what the disks have of one volume; `None` if neither data nor old directories.
+fn inspect(
+    name: &VolumeName,
+    entry: Entry,
+    records: &VolumeRecords,
+    watch: &impl Fn(&Path),
+) -> Option<InventoryEntry> {
+    let place = Place::find(&Volume {
+        name: name.clone(),
+        layout: entry.layout,
+    })
+    .ok()?;
+    // whether an empty directory counts as the volume; it may be just the mount point of an
+    // unmounted image
+    let counts_if_empty = || match (entry.custody.held, entry.custody.size) {
+        // held in an image
+        (Some(_), Some(_)) => place.has_subvolume(),
+        // held as a plain directory
+        (Some(_), None) => place.directory.is_dir(),
+        (None, _) => entry.is_in_use && records.managed(name).is_none() && place.directory.is_dir(),
+    };
+    let has_data = || has_entries(&place.directory) || counts_if_empty();
+    let mut absent = !has_data();
+    if absent {
+        // look again after adding the watch, so that data which appears in between is not missed
+        watch(&place.directory);
+        absent = !has_data();
+    }
+    // watch for snapshots that the task of a replica sets aside without telling the keeper
+    if entry.has_copy {
+        watch(&place.work);
+    }
+    let old = place.old_directories();
+    let is_managed = |path: &Path| {
+        path.starts_with(images::DIRECTORY)
+            || records.contain(&Subject::File(path.to_string_lossy().into_owned()))
+    };
+    let outside_link = entry
+        .custody
+        .held
+        .and_then(|_| outside_links::find(&place.directory, is_managed));
+    let found = InventoryEntry {
+        outside_link,
+        unit: entry.unit,
+        used: entry.used,
+        absent,
+        full: place.is_full(),
+        old,
+    };
+    (!absent || !found.old.is_empty()).then_some(found)
 }
 
 /// Lists podman's named volumes and the directories in the usual places for data, and watches for

@@ -63,7 +63,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
 struct Records {
     target: Option<AlarmTarget>,
     sent: Sent,
-    /// The vault has not been read yet.
+    /// Whether the vault has not been read yet. The target is then the saved one, and `sent` is
+    /// unknown.
     is_from_file: bool,
 }
 
@@ -161,12 +162,8 @@ pub async fn run(
             let round = async {
                 let cause = outage::find(&cluster).await;
                 // a leader without contact loses its lease, and another machine takes over
-                let leads = is_leader()
-                    && cluster
-                        .records
-                        .registry
-                        .last_contact()
-                        .is_some_and(|age| age < INTERVAL);
+                let last_contact = cluster.records.registry.last_contact();
+                let leads = is_leader() && last_contact.is_some_and(|age| age < INTERVAL);
                 let present = watcher
                     .outage
                     .assess(&client, cause.as_ref(), leads)
@@ -230,22 +227,20 @@ impl Watcher {
         cluster: &ClusterHandle,
         recorded: Sent,
     ) -> Result<()> {
-        let vault = Vault(cluster.records.clone());
         // this revision is current, because `outage::find` has just asked the store
         let revision = cluster.records.registry.revision();
         let is_heartbeat_due = self
             .last_heartbeat
             .is_none_or(|sent| sent.elapsed() >= HEARTBEAT_INTERVAL);
-        if !is_heartbeat_due
-            && self
-                .rest
-                .is_some_and(|rest| rest.lasts(revision, Instant::now()))
-        {
+        let is_resting = self
+            .rest
+            .is_some_and(|rest| rest.lasts(revision, Instant::now()));
+        if is_resting && !is_heartbeat_due {
             return Ok(());
         }
         self.rest = None;
         let search = Box::pin(problems::find(client, &recorded.open));
-        let (mut present, reports) = timeout(SEARCH_TIMEOUT, search)
+        let (mut present, report_count) = timeout(SEARCH_TIMEOUT, search)
             .await
             .context("looking for problems")??;
         if let Some(error) = &self.heartbeat_error {
@@ -259,65 +254,79 @@ impl Watcher {
         if !store_works {
             return Ok(());
         }
-        let sent = self.unrecorded.get_or_insert_with(|| recorded.clone());
-        if let Some(message) = self.problems.observe(&sent.open, &present) {
-            let result = self
-                .throttle
-                .run(
-                    &target.url,
-                    self.relay
-                        .send(cluster, target, Delivery::Message(message.clone())),
-                )
-                .await
-                .map(|()| message.note_in(&mut sent.open));
-            sent.failure = result
-                .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default();
-        } else if !sent.failure.is_empty()
-            && self.problems.is_quiet()
-            && self
-                .throttle
-                .run(&target.url, self.relay.send(cluster, target, Delivery::Gap))
-                .await
-                .is_ok()
-        {
-            // the webhook works again, and has been told that it has missed messages
-            sent.failure.clear();
+        let webhook_works = self
+            .send_changes(target, cluster, &present, &recorded)
+            .await?;
+        if !webhook_works {
+            // send no heartbeat either, so that the operator still gets an alarm
+            return Ok(());
         }
-        self.refusals = if sent.failure.is_empty() {
-            0
-        } else {
-            self.refusals + 1
-        };
-        if *sent != recorded {
+        if self.problems.is_quiet() {
+            self.rest = Some(Rest::after_search(revision, report_count, Instant::now()));
+        }
+        if is_heartbeat_due {
+            self.send_heartbeat(target, cluster).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the message that is due, if any, and records the result in the vault. Returns whether
+    /// the latest message has arrived.
+    async fn send_changes(
+        &mut self,
+        target: &AlarmTarget,
+        cluster: &ClusterHandle,
+        present: &Problems,
+        recorded: &Sent,
+    ) -> Result<bool> {
+        let sent = self.unrecorded.get_or_insert_with(|| recorded.clone());
+        if let Some(message) = self.problems.observe(&sent.open, present) {
+            let delivery = Delivery::Message(message.clone());
+            let request = self.relay.send(cluster, target, delivery);
+            match self.throttle.run(&target.url, request).await {
+                Ok(()) => {
+                    message.note_in(&mut sent.open);
+                    sent.failure.clear();
+                }
+                Err(error) => sent.failure = error.to_string(),
+            }
+        } else if !sent.failure.is_empty() && self.problems.is_quiet() {
+            // A problem has begun and ended while the webhook failed, so no message is left to
+            // repeat. Tell the webhook of the gap, which also shows whether it works again.
+            let request = self.relay.send(cluster, target, Delivery::Gap);
+            let result = self.throttle.run(&target.url, request).await;
+            if result.is_ok() {
+                sent.failure.clear();
+            }
+        }
+        let webhook_works = sent.failure.is_empty();
+        self.refusals = if webhook_works { 0 } else { self.refusals + 1 };
+        if *sent != *recorded {
+            let vault = Vault(cluster.records.clone());
             vault
                 .update(SENT, |stored| *stored = Some(sent.clone()))
                 .await?;
         }
-        if self.problems.is_quiet() && sent.failure.is_empty() {
-            self.rest = Some(Rest::after_search(revision, reports, Instant::now()));
-        }
-        let webhook_works = sent.failure.is_empty();
         self.unrecorded = None;
-        // send no heartbeat while the webhook fails, so that the operator still gets an alarm
-        if webhook_works && is_heartbeat_due {
-            self.last_heartbeat = Some(Instant::now());
-            let beat = self.relay.send(cluster, target, Delivery::Heartbeat);
-            let result = self.throttle.run(&target.heartbeat, beat).await;
-            // one lost heartbeat is no alarm
-            self.heartbeat_failures = if result.is_ok() {
-                0
-            } else {
-                self.heartbeat_failures + 1
-            };
-            self.heartbeat_error = result
-                .as_ref()
-                .err()
-                .filter(|_| self.heartbeat_failures > 1)
-                .map(ToString::to_string);
-            result?;
+        Ok(webhook_works)
+    }
+
+    /// Sends the heartbeat. From the second failure in a row, its error counts as a problem.
+    async fn send_heartbeat(
+        &mut self,
+        target: &AlarmTarget,
+        cluster: &ClusterHandle,
+    ) -> Result<()> {
+        self.last_heartbeat = Some(Instant::now());
+        let request = self.relay.send(cluster, target, Delivery::Heartbeat);
+        let result = self.throttle.run(&target.heartbeat, request).await;
+        if let Err(error) = &result {
+            self.heartbeat_failures += 1;
+            self.heartbeat_error = (self.heartbeat_failures > 1).then(|| error.to_string());
+        } else {
+            self.heartbeat_failures = 0;
+            self.heartbeat_error = None;
         }
-        Ok(())
+        result
     }
 }

@@ -34,13 +34,23 @@ pub(super) struct Peers {
     /// Since when the holder of this generation has been down.
     down_since: Option<(u64, Instant)>,
     findings: Findings,
-    /// The revision of the record, the mode and the question at the latest look.
-    looked_for: Option<(i64, Option<VolumeMode>, Option<Question>)>,
+    last_look: Option<Look>,
     next_look: Option<Instant>,
     failing_since: BTreeMap<MachineId, Instant>,
     /// When a search last found no better machines, although a replica is on a machine that could
     /// not run the units.
     searched_in_vain: Option<Instant>,
+}
+
+/// The inputs of a look at the records. If one of them changes, the next look is due at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Look {
+    /// The revision of the volume's record.
+    revision: i64,
+    /// The mode that this machine's units ask for; none if no unit here wants the volume.
+    mode: Option<VolumeMode>,
+    /// None if the plan does not depend on other machines.
+    question: Option<Question>,
 }
 
 /// The fields of a [`Situation`](volume_plan::Situation) that depend on other machines.
@@ -80,7 +90,7 @@ impl Findings {
 impl Peers {
     /// Returns the findings that are valid for this revision of the record.
     pub(super) fn findings(&self, record: Option<&VolumeRecord>) -> Findings {
-        if record.map(|record| record.revision) == self.looked_for.map(|(revision, ..)| revision) {
+        if record.map(|record| record.revision) == self.last_look.map(|look| look.revision) {
             self.findings.clone()
         } else {
             self.findings.outdated()
@@ -95,8 +105,8 @@ impl Peers {
         self.next_look
     }
 
-    /// Reads the records if the plan may depend on them. Returns whether the holder is down, if it has
-    /// read that. `is_connected` says that snapshots arrive.
+    /// Reads the records if the plan may depend on them. Returns whether the holder is down; none
+    /// if no look was due, or it gave no answer. `is_connected` says that snapshots arrive.
     pub(super) async fn look(
         &mut self,
         volumes: &Volumes,
@@ -123,13 +133,29 @@ impl Peers {
         } else {
             Some(Question::ValidDirectory)
         };
-        let key = Some((record.revision, mode, question));
-        if key == self.looked_for && self.next_look.is_none_or(|time| time > Instant::now()) {
+        let look = Look {
+            revision: record.revision,
+            mode,
+            question,
+        };
+        let is_due = self.next_look.is_some_and(|time| time <= Instant::now());
+        if self.last_look == Some(look) && !is_due {
             return None;
         }
-        (self.findings, self.looked_for, self.next_look) = (self.findings.outdated(), key, None);
+        self.findings = self.findings.outdated();
+        self.last_look = Some(look);
+        self.next_look = None;
         let question = question?;
         let is_down = self.read(question, volumes, name, &record, mode).await;
+        self.next_look = Some(self.time_of_next_look(question));
+        is_down.unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot read the machines of a volume");
+            None
+        })
+    }
+
+    /// The next look follows after an interval, or sooner if a failover becomes possible before.
+    fn time_of_next_look(&self, question: Question) -> Instant {
         let interval = if question == Question::Succession {
             WAITING_INTERVAL
         } else {
@@ -137,12 +163,10 @@ impl Peers {
         };
         let now = Instant::now();
         let earliest_failover = self.down_since.map(|(_, since)| since + HolderAbsence::MIN);
-        let times = earliest_failover.filter(|time| *time > now).into_iter();
-        self.next_look = times.chain([now + interval]).min();
-        is_down.unwrap_or_else(|error| {
-            tracing::debug!(%error, "cannot read the machines of a volume");
-            None
-        })
+        match earliest_failover {
+            Some(time) if time > now => time.min(now + interval),
+            _ => now + interval,
+        }
     }
 
     /// Reads the records that answer `question`, and updates the findings. Returns whether the
@@ -171,7 +195,7 @@ impl Peers {
             return Ok(None);
         }
         self.findings.succession = Succession::judge(&cluster, name, machine, mode, unix_time());
-        self.wait_for_holder(volumes, record).await;
+        self.postpone_failover(volumes, record).await;
         match question {
             Question::Succession => {}
             Question::ValidDirectory => {
@@ -193,7 +217,7 @@ impl Peers {
     /// `Unknown`. That takes `HolderAbsence::MIN`, and longer if the holder's machine still
     /// answers, because it is probably about to register again. It is not asked if it has lost its
     /// data (`lost`), or has shut down (`last_snapshot`).
-    async fn wait_for_holder(&mut self, volumes: &Volumes, record: &VolumeRecord) {
+    async fn postpone_failover(&mut self, volumes: &Volumes, record: &VolumeRecord) {
         let (succession, generation) = (&mut self.findings.succession, record.generation);
         if *succession == Succession::HolderOnline {
             self.down_since = None;
@@ -209,10 +233,10 @@ impl Peers {
             answers: false,
         };
         let may_return = !record.lost && record.last_snapshot.is_none();
-        if let Some(cluster) = volumes
-            .cluster
-            .as_ref()
-            .filter(|_| may_return && absence.is_final())
+        // ask the holder's machine only once its silence would allow the failover
+        if may_return
+            && absence.is_final()
+            && let Some(cluster) = &volumes.cluster
         {
             absence.answers = cluster.answers(&record.machine, ANSWER_TIMEOUT).await;
         }
@@ -268,8 +292,8 @@ impl Peers {
             RecordKind::Conditions,
         ];
         let chosen = needs.choose(&volumes.read_cluster_with(&further).await?, name);
-        let is_final = is_settled && chosen.as_ref() == Some(&record.replicas);
-        self.searched_in_vain = is_final.then(Instant::now);
+        let found_nothing_better = is_settled && chosen.as_ref() == Some(&record.replicas);
+        self.searched_in_vain = found_nothing_better.then(Instant::now);
         Ok(chosen)
     }
 

@@ -15,7 +15,7 @@ use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
 use model::operation::{Kind, Operation, Step};
 use model::protocol::OPERATIONS;
-use model::{Cluster, Phase, Progress};
+use model::{Cluster, MachineId, Phase, Progress};
 use records::RecordKind;
 use scheduler::Explainer;
 
@@ -83,6 +83,7 @@ pub(crate) async fn get(
                 return Break(Encoded::default());
             };
             let described = Some(describe(snapshot, &stored));
+            // send a line only if the description has changed
             let line = Encoded::of(described.iter().filter(|_| described != sent));
             sent = described;
             if stored.is_running() {
@@ -164,8 +165,7 @@ fn describe(snapshot: &mut Snapshot, operation: &Operation) -> v2::Operation {
     )
 }
 
-/// Says what a running operation waits for. It looks at the steps in progress or, if there are
-/// none, at the waiting steps.
+/// Says what a running operation waits for.
 fn wait(
     cluster: &Cluster,
     explainer: &Explainer,
@@ -174,7 +174,6 @@ fn wait(
 ) -> Option<(WaitKind, String)> {
     let subject = operation.subject.as_str();
     let phase = || Some(cluster.sets.get(subject)?.latest()?.phase);
-    let with = |progress| steps.iter().filter(move |step| step.progress == progress);
     match operation.kind {
         _ if cluster.leader.is_none() => Some((WaitKind::Leader, "a leader".to_owned())),
         Kind::Deploy if phase() == Some(Phase::Paused) => Some((
@@ -185,17 +184,36 @@ fn wait(
             let awaited = &cluster.reboot.as_ref()?.turn.as_ref()?.awaited;
             (!awaited.is_empty()).then(|| (WaitKind::Step, awaited.clone()))
         }
-        _ => {
-            let begun = with(Progress::InProgress).next();
-            let mut due =
-                with(begun.map_or(Progress::Waiting, |step| step.progress)).take(MAX_EXPLAINED);
-            let held = due.find_map(|step| stop_wait::of_unit(cluster, explainer, &step.unit));
-            held.map(|wait| wait.awaited)
-                .or_else(|| start_before_drain(cluster, explainer, operation))
-                .map(|awaited| (WaitKind::Gate, awaited))
-                .or(begun.map(|step| (WaitKind::Step, step.awaited())))
+        _ => wait_of_steps(cluster, explainer, operation, steps),
+    }
+}
+
+/// Says what the steps in progress wait for or, if there are none, the waiting steps. A *gate*,
+/// which holds a stop back as the disruption budget does, is named before a step's own work.
+fn wait_of_steps(
+    cluster: &Cluster,
+    explainer: &Explainer,
+    operation: &Operation,
+    steps: &[Step],
+) -> Option<(WaitKind, String)> {
+    let begun = steps
+        .iter()
+        .find(|step| step.progress == Progress::InProgress);
+    let examined = if begun.is_some() {
+        Progress::InProgress
+    } else {
+        Progress::Waiting
+    };
+    let due = steps.iter().filter(|step| step.progress == examined);
+    for step in due.take(MAX_EXPLAINED) {
+        if let Some(wait) = stop_wait::of_unit(cluster, explainer, &step.unit) {
+            return Some((WaitKind::Gate, wait.awaited));
         }
     }
+    if let Some(awaited) = start_before_drain(cluster, explainer, operation) {
+        return Some((WaitKind::Gate, awaited));
+    }
+    begun.map(|step| (WaitKind::Step, step.awaited()))
 }
 
 /// Names the unit for which a drain waits although that unit is not one of its steps.
@@ -204,14 +222,15 @@ fn start_before_drain(
     explainer: &Explainer,
     operation: &Operation,
 ) -> Option<String> {
-    let machine = operation
-        .subject
-        .parse()
-        .ok()
-        .filter(|_| operation.kind == Kind::Drain)?;
+    if operation.kind != Kind::Drain {
+        return None;
+    }
+    let machine: MachineId = operation.subject.parse().ok()?;
     let steps = || operation.steps.iter();
     // the drain waits only while one of its units is still placed on the machine
-    steps().find(|step| cluster.targets.get(&step.unit) == Some(&machine))?;
+    if !steps().any(|step| cluster.targets.get(&step.unit) == Some(&machine)) {
+        return None;
+    }
     let mut moving = explainer.drain_paused_by(&machine).into_iter();
     let unit = moving.find(|&unit| steps().all(|step| step.unit != *unit))?;
     Some(format!(

@@ -1,8 +1,9 @@
 //! Answers on the cluster's port while no fleetd runs: it sends snapshots to the replicas, tells
 //! other fronts which ports the units still have, and passes the requests of store logins on.
 //!
-//! Only one process can listen on the port, so the lease service closes it as soon as a new fleetd
-//! starts.
+//! This code runs in `fleet:lease.service`, which renews the machine's lease while fleetd restarts.
+//! Only one process can listen on the port, so the service closes it as soon as a new fleetd has
+//! written its process ID to the lock file. If that fleetd ends, the service opens the port again.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -58,13 +59,18 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
             || (ended_at.elapsed() > FRONT_DELAY && has_front())
     };
     let mut known_pid = fleetd_process(&handoff.lock);
-    let (mut started_at, mut free_since, mut free_time) = (ended_at, ended_at, FREE_TIME);
+    let mut started_at = ended_at;
+    let mut free_since = ended_at;
+    let mut free_time = FREE_TIME;
     let mut member: Option<ThisMember> = None;
     loop {
         let (pid, now) = (fleetd_process(&handoff.lock), Instant::now());
         let has_started = pid != known_pid;
         if has_started {
-            (started_at, free_time) = (now, FREE_TIME_AFTER_FAILURE);
+            known_pid.clone_from(&pid);
+            started_at = now;
+            // this matters only if the new fleetd ends, which means that its start has failed
+            free_time = FREE_TIME_AFTER_FAILURE;
         }
         let fleetd_needs_port = has_started || Path::new("/proc").join(&pid).exists();
         if fleetd_needs_port {
@@ -72,9 +78,12 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
                 return;
             }
             // dropping the member closes the port
-            (known_pid, free_since, member) = (pid, now, None);
+            member = None;
+            free_since = now;
         } else if member.is_none() && free_since.elapsed() >= free_time && is_needed() {
-            (free_since, member) = (now, open(handoff, services));
+            member = open(handoff, services);
+            // if that has failed, wait for `free_time` before the next attempt
+            free_since = now;
         }
         sleep(INTERVAL).await;
     }

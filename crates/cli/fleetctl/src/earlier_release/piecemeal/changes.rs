@@ -42,7 +42,8 @@ pub(crate) async fn make_changes(
     blocking: &Blocking,
 ) -> anyhow::Result<bool> {
     let removals = Vec::from_iter(removals.iter().map(UnitName::as_str));
-    if put_units(client, puts, blocking).await? {
+    let have_puts_succeeded = put_units(client, puts, blocking).await?;
+    if have_puts_succeeded {
         return Ok(destroy_units(client, removals.into_iter())
             .await?
             .all_succeeded);
@@ -64,9 +65,11 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
     let (followers, others): (Vec<&Put>, Vec<&Put>) =
         puts.iter().partition(|put| put.is_follower());
     let bring_to = async |goal| bring_to(client, goal, &others, blocking).await;
-    let mut succeeded = bring_to(Goal::Submitted).await? & bring_to(Goal::Loaded).await?;
+    let mut succeeded = bring_to(Goal::Submitted).await?;
+    succeeded &= bring_to(Goal::Loaded).await?;
     if followers.is_empty() {
-        return Ok(succeeded & bring_to(Goal::Started).await?);
+        succeeded &= bring_to(Goal::Started).await?;
+        return Ok(succeeded);
     }
     let mut previous = client.unit_files().await?;
     let (mut changes, watch) = prepare(client, &followers).await?;
@@ -74,8 +77,8 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
     succeeded &= bring_to(Goal::Started).await?;
 
     // do not wait for a follower whose starter, such as its timer, was rolled back or skipped
-    let started = followers.iter().filter(|_| !blocking.no_block);
-    let (names, starters): (Vec<_>, Vec<_>) = started
+    let awaited = followers.iter().filter(|_| !blocking.no_block);
+    let (names, starters): (Vec<_>, Vec<_>) = awaited
         .filter_map(|unit| Some((unit.name.as_str(), unit.started_by.as_ref()?.to_string())))
         .unzip();
     let mut restored = Vec::new();

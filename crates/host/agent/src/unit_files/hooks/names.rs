@@ -110,13 +110,7 @@ impl UnitFiles {
             "# written by fleetd: the unit uses the cluster's DNS names\n\
              [Unit]\nWants={RELAY_LINK_SERVICE}\nAfter={RELAY_LINK_SERVICE} {RESOLVED_LINK_SERVICE}\n"
         );
-        let tree = version
-            .spec
-            .requirements
-            .files
-            .map(|manifest| self.trees.tree(manifest));
-        let uses_resolver = mentions::in_unit(version, credentials, resolver_is_mentioned_in)
-            || tree.is_some_and(|tree| mentions::in_tree(&tree.path, resolver_is_mentioned_in))
+        let uses_resolver = self.mentions_resolver(version, credentials)
             || (quadlet.is_none() && self.is_resolver_configured(version));
         if uses_resolver {
             drop_in +=
@@ -130,14 +124,7 @@ impl UnitFiles {
         if lists_interfaces(&version.file) {
             drop_in += &format!("RestrictNetworkInterfaces={RELAY_INTERFACE}\n");
         }
-        // Repeat the commands that start containers, with the DNS options added. This replaces
-        // Docker's name servers, so the unit must request or mention the names: `Files=` is not
-        // enough.
-        if let Some(commands) = starts_with_names(&version.file)
-            && (are_requested(&version.file)
-                || mentions::in_unit(version, credentials, are_mentioned_in))
-            && !self.has_other_command(name)
-        {
+        if let Some(commands) = self.commands_with_names(version, credentials) {
             drop_in += &format!("{}ExecStart=\n", container_options(&unit_view));
             drop_in.extend(commands.iter().map(|it| format!("ExecStart={it}\n")));
         }
@@ -151,6 +138,28 @@ impl UnitFiles {
         self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
+    /// Whether the unit file, a credential or a shipped file names the resolver.
+    fn mentions_resolver(&self, version: &Version, credentials: &Credentials) -> bool {
+        let manifest = version.spec.requirements.files;
+        let tree = manifest.map(|manifest| self.trees.tree(manifest));
+        mentions::in_unit(version, credentials, resolver_is_mentioned_in)
+            || tree.is_some_and(|tree| mentions::in_tree(&tree.path, resolver_is_mentioned_in))
+    }
+
+    /// The values of `ExecStart=` with the DNS options after `docker run`; `None` if the unit keeps
+    /// its commands. The options replace Docker's name servers, so the unit must request or mention
+    /// the names: `Files=` is not enough.
+    fn commands_with_names(
+        &self,
+        version: &Version,
+        credentials: &Credentials,
+    ) -> Option<Vec<String>> {
+        let commands = starts_with_names(&version.file)?;
+        let wants_names = are_requested(&version.file)
+            || mentions::in_unit(version, credentials, are_mentioned_in);
+        (wants_names && !self.has_other_command(&version.spec.names.record)).then_some(commands)
+    }
+
     /// Whether the machine's administrator has replaced the command of a unit.
     fn has_other_command(&self, name: &UnitName) -> bool {
         let mut texts = self.drop_in_texts(name);
@@ -161,7 +170,10 @@ impl UnitFiles {
     /// not run the present version's command. Returns whether it was removed.
     fn remove_repeated_command(&self, name: &UnitName) -> Result<bool, FileError> {
         let text = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)).unwrap_or_default();
-        Ok(text.contains("\nExecStart=") && self.remove_drop_in(name, DROP_IN)?)
+        if !text.contains("\nExecStart=") {
+            return Ok(false);
+        }
+        self.remove_drop_in(name, DROP_IN)
     }
 
     /// Whether a configuration file of the machine names the resolver.

@@ -21,9 +21,12 @@ const RETRY_LIMIT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The bytes and the clock ticks from which restic counts as working. Its timers and progress
+/// restic counts as working once it has reached one of these amounts. Its timers and progress
 /// reports stay below both.
-const MIN_WORK: [u64; 2] = [32 << 10, 50];
+const MIN_WORK: Work = Work {
+    bytes: 32 << 10,
+    cpu_ticks: 50,
+};
 
 const MAX_MESSAGES: usize = 1000;
 
@@ -39,8 +42,8 @@ pub(in crate::task) struct Finished<T> {
     pub(super) unread: Option<Failure>,
 }
 
-/// Runs restic, and passes its output to `read`. `watch` often gets the time for which restic has been
-/// idle, and ends restic by failing.
+/// Runs restic, and passes its output to `read`. Calls `watch` at least every `POLL_INTERVAL` with
+/// the time for which restic has been idle. An error from `watch` ends restic.
 pub(super) fn run<T: Send + 'static>(
     command: &mut Command,
     read: fn(ChildStdout) -> io::Result<T>,
@@ -49,16 +52,18 @@ pub(super) fn run<T: Send + 'static>(
     let mut restic = command.start_blocking()?;
     let output = restic.child.stdout.take().context("no pipe")?;
     let output = std::thread::spawn(move || read(output));
-    let (mut messages, mut work, mut worked_at) = (Messages::default(), [0; 2], Instant::now());
+    let mut messages = Messages::default();
+    let (mut counted_work, mut worked_at) = (Work::default(), Instant::now());
     loop {
         match restic.next_error(POLL_INTERVAL) {
             Ok(line) => messages.add(&line)?,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
-        let now = work_of(restic.child.id());
-        if (0..2).any(|index| now[index] >= work[index] + MIN_WORK[index]) {
-            (work, worked_at) = (now, Instant::now());
+        let work = Work::of_process(restic.child.id());
+        if work.has_advanced_since(counted_work) {
+            counted_work = work;
+            worked_at = Instant::now();
         }
         watch(worked_at.elapsed()).map_err(|error| messages.explain(error))?;
     }
@@ -120,12 +125,31 @@ impl Messages {
     }
 }
 
-/// The bytes that a process has read and written, and its processor time in clock ticks.
-fn work_of(pid: u32) -> [u64; 2] {
-    // the positions of the values of `rchar` and `wchar`, and of `utime` and `stime`
-    [("io", [1, 3]), ("stat", [13, 14])].map(|(file, fields)| {
-        let text = fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
-        let number = |field| text.split_whitespace().nth(field)?.parse::<u64>().ok();
-        fields.into_iter().filter_map(number).sum()
-    })
+/// What a process has done since its start.
+#[derive(Clone, Copy, Default)]
+struct Work {
+    /// The bytes that it has read and written.
+    bytes: u64,
+    cpu_ticks: u64,
+}
+
+impl Work {
+    fn of_process(pid: u32) -> Work {
+        let sum_of_words = |file: &str, positions: [usize; 2]| -> u64 {
+            let text = fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+            let number = |position| text.split_whitespace().nth(position)?.parse::<u64>().ok();
+            positions.into_iter().filter_map(number).sum()
+        };
+        Work {
+            // `rchar` and `wchar`
+            bytes: sum_of_words("io", [1, 3]),
+            // `utime` and `stime`
+            cpu_ticks: sum_of_words("stat", [13, 14]),
+        }
+    }
+
+    fn has_advanced_since(self, earlier: Work) -> bool {
+        self.bytes >= earlier.bytes + MIN_WORK.bytes
+            || self.cpu_ticks >= earlier.cpu_ticks + MIN_WORK.cpu_ticks
+    }
 }

@@ -66,7 +66,7 @@ impl Volumes {
         subject: &Subject,
         progress: &ProgressSender,
     ) -> Result<(String, String)> {
-        let requests = self
+        let locks = self
             .take_turn(subject.names().map(Lock::Request).collect(), progress)
             .await;
         let unit = &subject.unit;
@@ -93,6 +93,24 @@ impl Volumes {
                 return Err(error);
             }
         };
+        let is_new_day = self.record_backup(subject, &made).await?;
+        self.note_new_backup(unit).await;
+        let (volumes, unit) = (self.clone(), unit.clone());
+        let id_and_text = (made.backup.id.clone(), made.text.clone());
+        // delete expired backups in the background, still under the locks; the first backup of a
+        // day also frees their space
+        tokio::spawn(async move {
+            if let Err(error) = volumes.thin_out(&unit, &made, is_new_day).await {
+                tracing::warn!(%unit, %error, "cannot thin out backups");
+            }
+            drop(locks);
+        });
+        Ok(id_and_text)
+    }
+
+    /// Records a new backup, its keeper, and when the next backup is due. Returns whether the
+    /// previous backup is of another day.
+    async fn record_backup(&self, subject: &Subject, made: &NewBackup) -> Result<bool> {
         let due = schedule::next_time(&subject.options.backup_times)
             .await
             .unwrap_or(0);
@@ -109,19 +127,8 @@ impl Volumes {
             backups::made(record, &made.backup);
             is_new_day
         };
-        let is_new_day = self.update_backup_record(unit, Some(event), note).await?;
-        self.note_new_backup(unit).await;
-        let (volumes, unit) = (self.clone(), unit.clone());
-        let result = (made.backup.id.clone(), made.text.clone());
-        // delete expired backups in the background, still under the locks; the first backup of a
-        // day also frees their space
-        tokio::spawn(async move {
-            if let Err(error) = volumes.thin_out(&unit, &made, is_new_day).await {
-                tracing::warn!(%unit, %error, "cannot thin out backups");
-            }
-            drop(requests);
-        });
-        Ok(result)
+        self.update_backup_record(&subject.unit, Some(event), note)
+            .await
     }
 
     /// Takes locks, and tells the client if that lasts longer than [`QUIET_WAIT`].
@@ -199,20 +206,24 @@ impl Volumes {
         };
         progress.say(format!("Storing the data {place}")).await;
         let present = repository.listing(ResticTask::Open).await?.backups();
-        let (target, random) = (repositories::hash_of(&target), crate::random_text(4)?);
+        let target_hash = repositories::hash_of(&target);
+        let random = crate::random_text(4)?;
         let begin = |record: &mut BackupRecord| {
             let parent = present
                 .iter()
                 .rfind(|backup| backup.is_own(record))
                 .map(|backup| backup.id.clone());
-            (backups::begin(record, &present, &target, &random), parent)
+            let position = backups::begin(record, &present, &target_hash, &random);
+            (position, parent)
         };
         let (position, parent) = self.update_backup_record(unit, None, begin).await?;
         let task = match &subject.options.dump {
-            Some(command) => ResticTask::Complete(
-                self.store_dump(unit, command, &repository, &position)
-                    .await?,
-            ),
+            Some(command) => {
+                let snapshot_id = self
+                    .store_dump(unit, command, &repository, &position)
+                    .await?;
+                ResticTask::Complete(snapshot_id)
+            }
             None => ResticTask::Store(Store {
                 volumes: subject.volumes(),
                 writers: self.writers(subject),

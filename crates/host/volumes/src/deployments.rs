@@ -42,6 +42,7 @@ impl Volumes {
                     .steps()
                     .filter(|step| step.task.backup().is_some_and(holds));
                 let due = Vec::from_iter(due.cloned());
+                // dropping its handle aborts a step that is no longer due
                 running.retain(|(step, _)| due.contains(step));
                 for step in due {
                     if running.iter().all(|(started, _)| *started != step) {
@@ -62,17 +63,14 @@ impl Volumes {
     async fn complete_step(self, due: DueStep) {
         loop {
             let mut step = DataStep::from(due.task.clone());
-            step.outcome = Some(
-                match Box::pin(self.attempt_step(&due, &mut step.task)).await {
-                    Ok(result) => StepOutcome::Done(result),
-                    Err(error) => StepOutcome::Failed(
-                        format!("{error:#}")
-                            .chars()
-                            .take(MAX_REASON_LENGTH)
-                            .collect(),
-                    ),
-                },
-            );
+            let result = Box::pin(self.attempt_step(&due, &mut step.task)).await;
+            step.outcome = Some(match result {
+                Ok(description) => StepOutcome::Done(description),
+                Err(error) => {
+                    let reason = format!("{error:#}");
+                    StepOutcome::Failed(reason.chars().take(MAX_REASON_LENGTH).collect())
+                }
+            });
             persist(|| self.registry.record_step(&due, &step)).await;
             if step.has_passed() || !step.is_restore() {
                 return;
@@ -117,7 +115,7 @@ impl Volumes {
         let (unit, progress) = (&backup.unit, &ProgressSender::default());
         // check again before the data is replaced: while this machine was cut off, another machine
         // may have finished the step
-        let is_wanted = async {
+        let ensure_still_due = async {
             ensure!(
                 self.registry.is_due(due).await?,
                 "the deployment no longer needs this step"
@@ -126,12 +124,12 @@ impl Volumes {
         };
         if backup.set_aside.is_empty() {
             return self
-                .restore(unit, unit, &backup.id, is_wanted, progress)
+                .restore(unit, unit, &backup.id, ensure_still_due, progress)
                 .await;
         }
         let subject = self.subject(unit.as_str()).await?;
         let paths = self.find_set_aside(&subject, &backup.set_aside)?;
-        is_wanted.await?;
+        ensure_still_due.await?;
         self.adopt(&subject, WantedData::SetAside(&paths), progress)
             .await?;
         Ok(paths.join(", "))

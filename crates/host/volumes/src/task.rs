@@ -4,6 +4,8 @@
 //! reports, one on each line, and fails with a message on its standard error. It ends when its input is
 //! closed. Every task can be interrupted at any point and repeated.
 //!
+//! A *session* is a connection from another machine, which a task serves on its input and output.
+//!
 //! | file | content |
 //! |---|---|
 //! | `command` | runs programs |
@@ -83,6 +85,7 @@ pub(crate) enum Task {
         pass: Pass,
         reading: Reading,
         to: MachineId,
+        /// Whether that machine can receive snapshots with sparse files.
         takes_holes: bool,
     },
     /// Serves a session: lets a machine copy this machine's replica, up to this generation.
@@ -93,11 +96,11 @@ pub(crate) enum Task {
     SyncBackups,
 }
 
-/// A step of `volume-plan` that changes the files of a volume.
+/// A step that changes the files of a volume. `volume_plan::Step` describes each variant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// Copies from the holder. The duration is the holder's time of the previous pass, or zero if
-    /// there was none.
+    /// Copies from the holder. The duration is the time, on the holder's clock, up to which the
+    /// previous pass has copied all changes ([`Report::Copied`]); zero for the first pass.
     Pull(Pull, Duration),
     Install(Claim),
     SetAside(OldKind),
@@ -115,9 +118,9 @@ pub(crate) enum Change {
 pub(crate) enum Upkeep {
     /// Reports the replica in the image, if there is an image.
     Inspect,
-    /// Reports the source of a claim on this state.
+    /// Prepares the data at this location to become the volume, and reports [`Report::Prepared`].
     Prepare(volume_plan::Location),
-    /// Reports the source of a claim on an empty directory.
+    /// Prepares an empty directory in the same way.
     PrepareEmpty,
     /// Frees space in an image that is nearly full.
     MakeRoom,

@@ -33,60 +33,42 @@ impl Volumes {
             .await?;
         let mut to_restic = restic.input.take().context("no pipe")?;
         let trailer = crate::random_text(16)?;
-        let command = Vec::from(
-            [
-                "/bin/sh",
-                "-c",
-                WITH_TRAILER,
-                STRICT_SHELL,
-                command,
-                &trailer,
-            ]
-            .map(str::to_owned),
-        );
-        let ((input, received), (sent, mut output)) = (mpsc::channel(1), mpsc::channel(4));
+        let (to_command, command_input) = mpsc::channel(1);
+        let (command_output, mut from_command) = mpsc::channel(4);
         let start = Start {
-            command,
+            command: command_line(command, &trailer),
             ..Start::default()
         };
         self.executor
             .clone()
-            .exec(unit.clone(), start, received, sent)
+            .exec(unit.clone(), start, command_input, command_output)
             .await?;
         // close the command's input with an empty frame; dropping the sender would kill the command
-        input.send(Frame::Input(Vec::new())).await.ok();
+        to_command.send(Frame::Input(Vec::new())).await.ok();
         let (mut last_message, mut is_empty) = (String::new(), true);
-        // the last bytes, which may be the trailer
+        // the last bytes are held back from restic, because they may be the trailer
         let mut held = Vec::new();
         let problem = loop {
             let frame = tokio::select! {
-                frame = output.recv() => frame.context("VolumeDump= was cut off")?,
+                frame = from_command.recv() => frame.context("VolumeDump= was cut off")?,
                 // early output means that restic has failed: the task prints nothing before the end
                 // of its input
-                _ = restic.output.fill_buf() => return restic.reports().await.and(Err(anyhow!("restic has ended"))),
+                _ = restic.output.fill_buf() => {
+                    restic.reports().await?;
+                    bail!("restic has ended");
+                }
             };
             match frame {
                 Frame::Output(bytes) => {
                     held.extend(bytes);
-                    let rest = held.split_off(held.len().saturating_sub(trailer.len()));
-                    let bytes = std::mem::replace(&mut held, rest);
+                    let bytes = take_all_but_last(&mut held, trailer.len());
                     is_empty &= bytes.is_empty();
                     if to_restic.write_all(&bytes).await.is_err() {
                         restic.reports().await?;
                         bail!("restic has ended");
                     }
                 }
-                Frame::ErrorOutput(bytes) => {
-                    let text = String::from_utf8_lossy(&bytes);
-                    last_message = text
-                        .trim()
-                        .lines()
-                        .last()
-                        .unwrap_or_default()
-                        .chars()
-                        .take(200)
-                        .collect();
-                }
+                Frame::ErrorOutput(bytes) => last_message = last_line(&bytes),
                 Frame::Exit(0) if held != trailer.as_bytes() => break "was cut off".to_owned(),
                 Frame::Exit(0) if is_empty => break "has printed nothing".to_owned(),
                 Frame::Exit(0) => {
@@ -103,4 +85,30 @@ impl Volumes {
         };
         bail!("VolumeDump= {}", problem.replace(char::is_control, " "))
     }
+}
+
+/// The arguments that run `command` in a strict shell, and print `trailer` after its success.
+fn command_line(command: &str, trailer: &str) -> Vec<String> {
+    let words = [
+        "/bin/sh",
+        "-c",
+        WITH_TRAILER,
+        STRICT_SHELL,
+        command,
+        trailer,
+    ];
+    Vec::from(words.map(str::to_owned))
+}
+
+/// Leaves the last `count` bytes in `buffer`, and returns the bytes before them.
+fn take_all_but_last(buffer: &mut Vec<u8>, count: usize) -> Vec<u8> {
+    let last = buffer.split_off(buffer.len().saturating_sub(count));
+    std::mem::replace(buffer, last)
+}
+
+/// The last line of an output, shortened for a message.
+fn last_line(output: &[u8]) -> String {
+    let text = String::from_utf8_lossy(output);
+    let line = text.trim().lines().last().unwrap_or_default();
+    line.chars().take(200).collect()
 }

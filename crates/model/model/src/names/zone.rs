@@ -53,49 +53,59 @@ impl Zone {
     pub fn of(cluster: &Cluster) -> Zone {
         let (naming, mut zone) = (UnitNaming::of(cluster), Zone::default());
         for name in naming.names().map(String::as_str).chain([MEMBER]) {
-            zone.node(name);
+            zone.ensure_node(name);
         }
         for name in naming.names().filter_map(|name| naming.any(name)) {
-            zone.node(&name);
+            zone.ensure_node(&name);
         }
         // the machines come before the copies, which take their addresses from them
         for machine in cluster.machines.values() {
-            let addresses = machine_addresses(cluster, machine);
-            // the name `member` has the addresses of all machines that are not leaving
-            let common_name = (!machine.leaving).then(|| MEMBER.to_owned());
-            for name in machine_names(machine).chain(common_name) {
-                zone.node(&name).addresses.extend(&addresses);
-            }
+            zone.add_machine(cluster, machine);
         }
         let copies = cluster.copies();
         let further_names = further::declared(&copies);
         for copy in &copies {
-            for (name, has_passed) in copy.further_names() {
-                zone.node(&name);
-                if has_passed {
-                    zone.add(copy, &name, None);
-                }
-            }
+            zone.add_further_names(copy);
             let Ok(service) = naming.service(copy.unit) else {
                 continue;
             };
             let instance = naming.instance(copy.unit).and_then(Result::ok);
-            // A copy that takes requests is added to `db` and `1.db`. If `db` is a further name,
-            // the loop above has decided about it, and only `1.db` is left.
-            let widest_name = Some(&service)
-                .filter(|name| !further_names.contains(*name))
-                .or(instance.as_ref());
-            if let Some(name) = widest_name.filter(|_| copy.availability.is_listed()) {
-                zone.add(copy, name, instance.as_deref());
+            let takes_requests = copy.availability.is_listed();
+            if takes_requests {
+                if !further_names.contains(&service) {
+                    zone.add(copy, &service, instance.as_deref());
+                } else if let Some(instance) = instance.as_deref() {
+                    // a check decides about `db`, so only `1.db` is left
+                    zone.add(copy, instance, Some(instance));
+                }
             }
             if copy.state.occupies_machine()
-                && let Some(service) = naming.any(&service)
+                && let Some(any_service) = naming.any(&service)
             {
-                let instance = instance.and_then(|instance| naming.any(&instance));
-                zone.add(copy, &service, instance.as_deref());
+                let any_instance = instance.and_then(|instance| naming.any(&instance));
+                zone.add(copy, &any_service, any_instance.as_deref());
             }
         }
         zone
+    }
+
+    /// Adds a machine's addresses to its own names and, unless it is leaving, to the name `member`.
+    fn add_machine(&mut self, cluster: &Cluster, machine: &Machine) {
+        let addresses = machine_addresses(cluster, machine);
+        let common_name = (!machine.leaving).then(|| MEMBER.to_owned());
+        for name in machine_names(machine).chain(common_name) {
+            self.ensure_node(&name).addresses.extend(&addresses);
+        }
+    }
+
+    /// Creates each name of a copy's `NameCheck=`, and adds the copy if it passes that check.
+    fn add_further_names(&mut self, copy: &UnitCopy<'_>) {
+        for (name, has_passed) in copy.further_names() {
+            self.ensure_node(&name);
+            if has_passed {
+                self.add(copy, &name, None);
+            }
+        }
     }
 
     /// Returns the records of a name; none if the name does not exist. The empty name stands for
@@ -137,7 +147,7 @@ impl Zone {
 
     /// Adds addresses and ports to a name.
     pub fn extend(&mut self, name: &str, addresses: &[IpAddr], targets: &[Target]) {
-        let node = self.node(name);
+        let node = self.ensure_node(name);
         node.addresses.extend(addresses);
         node.targets.extend(targets.iter().cloned());
     }
@@ -169,7 +179,7 @@ impl Zone {
         }
     }
 
-    fn node(&mut self, name: &str) -> &mut Node {
+    fn ensure_node(&mut self, name: &str) -> &mut Node {
         self.nodes.entry(name.to_owned()).or_default()
     }
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use unitfile::UnitName;
 
 use super::{
-    BackupRecord, Gap, Replica, VolumeMode, VolumeName, VolumeRecord, Volumes, shortfalls,
+    BackupRecord, Gap, InventoryEntry, Replica, VolumeMode, VolumeName, VolumeRecord, Volumes,
+    shortfalls,
 };
 use crate::condition::Subject;
 use crate::enum_names::names;
@@ -96,35 +97,23 @@ impl<'a> Directory<'a> {
         forecast: Option<Result<Vec<MachineId>, Gap>>,
         now: Duration,
     ) -> Protection {
-        let records = &self.cluster.volumes;
-        let inventory = records.inventories.get(self.machine);
-        let entry = inventory.and_then(|inventory| inventory.volumes.get(self.name));
         let (mut gaps, mut successors) = (Vec::new(), Vec::new());
-        // First the gaps that depend on the mode, and the successors of a replicated volume.
         match (self.mode(), self.record()) {
             (Some(VolumeMode::Local), _) => gaps.push(Gap::Local),
             (Some(mode), Some(record)) if mode.is_managed() => {
-                gaps.extend(
-                    (!self.is_online(self.machine))
-                        .then(|| Gap::HolderOffline(self.machine.clone())),
-                );
-                gaps.extend(record.lost.then(|| Gap::HolderLost(self.machine.clone())));
-                gaps.extend(entry.filter(|entry| entry.full).map(|_| Gap::Full));
+                gaps.extend(self.holder_gaps(record));
                 if let VolumeMode::Replicate { size, max_loss } = mode {
-                    gaps.extend(
-                        shortfalls(self.cluster, self.name, size)
-                            .into_iter()
-                            .map(Gap::Shortfall),
-                    );
-                    let recent = records.successors(self.name, max_loss, now);
+                    let shortfalls = shortfalls(self.cluster, self.name, size);
+                    gaps.extend(shortfalls.into_iter().map(Gap::Shortfall));
+                    let recent = self.cluster.volumes.successors(self.name, max_loss, now);
                     gaps.extend(self.replica_gaps(record, &recent, now));
                     let has_recent = recent.iter().any(|id| self.is_online(id));
-                    match forecast.unwrap_or_else(|| Ok(self.suitable(recent))) {
-                        Ok(machines) => successors = machines,
-                        // without a recent replica, the gaps above are the cause
-                        Err(gap) => {
-                            gaps.extend(Some(gap).filter(|gap| has_recent || *gap == Gap::Pinned))
-                        }
+                    match forecast {
+                        None => successors = self.suitable(recent),
+                        Some(Ok(machines)) => successors = machines,
+                        Some(Err(gap)) if has_recent || gap == Gap::Pinned => gaps.push(gap),
+                        // no replica is recent, and the gaps of the replicas already say why
+                        Some(Err(_)) => {}
                     }
                 } else {
                     gaps.push(Gap::NotReplicated);
@@ -133,26 +122,7 @@ impl<'a> Directory<'a> {
             }
             _ => {}
         }
-        // Then the usable backups. The valid directory also counts the backups of the unit that
-        // used it last, even if that unit no longer exists.
-        let former = entry
-            .and_then(|entry| entry.unit.as_ref())
-            .filter(|_| self.record().is_some());
-        let units = self.units.iter().map(|unit| &unit.name).chain(former);
-        let mut backups = Vec::new();
-        for unit in BTreeSet::from_iter(units) {
-            if let Some(record) = records
-                .backups
-                .get(unit)
-                .filter(|record| record.backup.time > 0)
-            {
-                let gap = self.backup_check_gap(unit, record);
-                if !gap.as_ref().is_some_and(Gap::is_problem) {
-                    backups.push(record);
-                }
-                gaps.extend(gap);
-            }
-        }
+        let backups = self.usable_backups(&mut gaps);
         let level = if !successors.is_empty() {
             Level::Failover
         } else if self.record().is_some() && self.replicas().next().is_some() {
@@ -176,6 +146,50 @@ impl<'a> Directory<'a> {
         }
     }
 
+    fn inventory_entry(self) -> Option<&'a InventoryEntry> {
+        let inventory = self.cluster.volumes.inventories.get(self.machine)?;
+        inventory.volumes.get(self.name)
+    }
+
+    fn holder_gaps(self, record: &VolumeRecord) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        if !self.is_online(self.machine) {
+            gaps.push(Gap::HolderOffline(self.machine.clone()));
+        }
+        if record.lost {
+            gaps.push(Gap::HolderLost(self.machine.clone()));
+        }
+        if self.inventory_entry().is_some_and(|entry| entry.full) {
+            gaps.push(Gap::Full);
+        }
+        gaps
+    }
+
+    /// Returns the backups that are not known to be missing or damaged, and adds the findings of
+    /// their checks to `gaps`. The valid directory also counts the backup of the unit that used it
+    /// last, even if that unit no longer exists.
+    fn usable_backups(self, gaps: &mut Vec<Gap>) -> Vec<&'a BackupRecord> {
+        let mut units = BTreeSet::from_iter(self.units.iter().map(|unit| &unit.name));
+        if self.record().is_some()
+            && let Some(last_user) = self.inventory_entry().and_then(|entry| entry.unit.as_ref())
+        {
+            units.insert(last_user);
+        }
+        let mut backups = Vec::new();
+        for unit in units {
+            let record = self.cluster.volumes.backups.get(unit);
+            let Some(record) = record.filter(|record| record.backup.time > 0) else {
+                continue;
+            };
+            let gap = self.backup_check_gap(unit, record);
+            if !gap.as_ref().is_some_and(Gap::is_problem) {
+                backups.push(record);
+            }
+            gaps.extend(gap);
+        }
+        backups
+    }
+
     fn is_online(self, machine: &MachineId) -> bool {
         self.cluster.machines.contains_key(machine)
     }
@@ -193,24 +207,26 @@ impl<'a> Directory<'a> {
             return vec![Gap::NoReplica];
         }
         let published = self.cluster.volumes.replicas.get(self.name);
+        // without the holder all replicas fail, so their problems are not worth reporting
+        let holder_works = !record.lost && self.is_online(self.machine);
         let gap = |machine: &MachineId| {
-            let problem = published.and_then(|replicas| Some(&replicas.get(machine)?.problem));
-            // report a replica's problem only while the holder works; without the holder, all
-            // replicas fail
-            let problem = problem.filter(|problem| {
-                !problem.is_empty() && !record.lost && self.is_online(self.machine)
-            });
-            let (id, replica) = (
-                machine.clone(),
-                self.replicas().find(|(id, _)| *id == machine),
-            );
-            Some(match (problem, replica) {
-                _ if !self.is_online(machine) => Gap::ReplicaOffline(id),
-                (Some(problem), _) => Gap::ReplicaFails(id, problem.clone()),
-                _ if recent.contains(&machine) => return None,
-                (_, Some((_, replica))) => Gap::ReplicaBehind(id, replica.age(now)),
-                (_, None) => Gap::ReplicaIncomplete(id),
-            })
+            let id = machine.clone();
+            if !self.is_online(machine) {
+                return Some(Gap::ReplicaOffline(id));
+            }
+            if holder_works
+                && let Some(replica) = published.and_then(|replicas| replicas.get(machine))
+                && !replica.problem.is_empty()
+            {
+                return Some(Gap::ReplicaFails(id, replica.problem.clone()));
+            }
+            if recent.contains(&machine) {
+                return None;
+            }
+            match self.replicas().find(|(other, _)| *other == machine) {
+                Some((_, replica)) => Some(Gap::ReplicaBehind(id, replica.age(now))),
+                None => Some(Gap::ReplicaIncomplete(id)),
+            }
         };
         record.replicas.iter().filter_map(gap).collect()
     }

@@ -65,35 +65,42 @@ impl VolumeRecords {
 
 /// The registered machines that a volume needs, and that cannot provide a size. The volume need not
 /// exist yet.
+///
+/// A volume needs its holder and the machines of its replicas. Until replicas are chosen, it also
+/// needs enough candidates: a full disk is reported if it is one of three, but not one of four.
 pub fn shortfalls(cluster: &Cluster, name: &VolumeName, size: u64) -> Vec<Shortfall> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
-    let able = cluster.machines.values();
-    let able = able.filter(|machine| !machine.witness && records.can_replicate(&machine.id));
+    let candidates = cluster
+        .machines
+        .values()
+        .filter(|machine| !machine.witness && records.can_replicate(&machine.id));
     let mut all = Vec::from_iter(
-        able.clone()
+        candidates
+            .clone()
             .filter_map(|machine| records.shortfall(name, &machine.id, size)),
     );
-    // until replicas are chosen, every shortfall is returned if too few machines remain for the
-    // volume and its replicas
-    let lacks_machines = able.count() - all.len() <= REPLICAS
-        && record.is_none_or(|record| record.replicas.is_empty());
+    let candidates_with_room = candidates.count() - all.len();
+    let has_replicas = record.is_some_and(|record| !record.replicas.is_empty());
+    if !has_replicas && candidates_with_room <= REPLICAS {
+        return all;
+    }
     let is_chosen = |id: &MachineId| {
         record.is_some_and(|record| record.machine == *id || record.replicas.contains(id))
     };
-    all.retain(|shortfall| lacks_machines || is_chosen(&shortfall.machine));
+    all.retain(|shortfall| is_chosen(&shortfall.machine));
     all
 }
 
 /// The shortfalls that a unit would have with a file.
 pub fn shortfalls_of(cluster: &Cluster, unit: &UnitName, file: &UnitFile) -> Vec<Shortfall> {
-    let find = || {
-        let volumes = Requirements::from_unit_file(unit, file).volumes?;
-        Some(shortfalls(
-            cluster,
-            volumes.names.first()?,
-            volumes.mode.size()?,
-        ))
+    if !is_replicated(file) || unit.is_template() {
+        return Vec::new();
+    }
+    let Some(volumes) = Requirements::from_unit_file(unit, file).volumes else {
+        return Vec::new();
     };
-    let has_image = is_replicated(file) && !unit.is_template();
-    has_image.then(find).flatten().unwrap_or_default()
+    match (volumes.names.first(), volumes.mode.size()) {
+        (Some(name), Some(size)) => shortfalls(cluster, name, size),
+        _ => Vec::new(),
+    }
 }

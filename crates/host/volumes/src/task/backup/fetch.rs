@@ -43,28 +43,34 @@ pub(super) fn restore(
         &Vec::from_iter(directories.iter().map(|directory| &**directory)),
     )?;
     for (place, path) in places.iter().zip(paths) {
-        let kept = subvolume_of(&snapshot.original);
-        let source = match Pool::open(&place.name)?
-            .filter(|pool| pool.path(&kept).exists() && place.has_subvolume())
-        {
-            // use the local subvolume of the backup only if it is intact: it shares blocks with the
-            // live data, whose damage may be the reason for this restore
-            Some(pool)
-                if pool
-                    .verify(&kept)
-                    .and_then(|()| pool.prepare_from(&kept))
-                    .is_ok() =>
-            {
-                Source::Subvolume { size: pool.size()? }
-            }
-            _ => prepare(repository, snapshot, path, place)?,
+        let source = match prepare_from_subvolume(snapshot, place)? {
+            Some(source) => source,
+            None => prepare_from_repository(repository, snapshot, path, place)?,
         };
         report(&Report::Prepared(source))?;
     }
     Ok(())
 }
 
-fn prepare(
+/// Prepares a restore from the backup's local subvolume. Returns `None` if that is missing or
+/// unusable.
+fn prepare_from_subvolume(snapshot: &Snapshot, place: &Place) -> Result<Option<Source>> {
+    let kept = subvolume_of(&snapshot.original);
+    let Some(pool) = Pool::open(&place.name)? else {
+        return Ok(None);
+    };
+    if !pool.path(&kept).exists() || !place.has_subvolume() {
+        return Ok(None);
+    }
+    // the subvolume shares blocks with the live data, whose damage may be the reason for this restore
+    let prepared = pool.verify(&kept).and_then(|()| pool.prepare_from(&kept));
+    if prepared.is_err() {
+        return Ok(None);
+    }
+    Ok(Some(Source::Subvolume { size: pool.size()? }))
+}
+
+fn prepare_from_repository(
     repository: &Repository,
     snapshot: &Snapshot,
     path: &str,
@@ -268,28 +274,26 @@ fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
 /// with the same [`plain_name`], or else the only path if the unit has only one directory. It never
 /// guesses among several volumes.
 fn matching_paths<'a>(paths: &'a [String], directories: &[&str]) -> Result<Vec<&'a str>> {
-    let find = |directory: &&str| {
-        let similar = paths
-            .iter()
-            .filter(|path| plain_name(path) == plain_name(directory));
-        let namesakes = directories
-            .iter()
-            .filter(|other| plain_name(other) == plain_name(directory));
-        match (
-            paths.iter().find(|path| path == directory),
-            &Vec::from_iter(similar)[..],
-            paths,
-        ) {
-            (Some(same), ..) => Ok(&**same),
-            (None, [only], _) if namesakes.count() == 1 => Ok(&***only),
-            (None, _, [only]) if directories.len() == 1 => Ok(&**only),
-            _ => bail!(
+    let mut matched = Vec::new();
+    for &directory in directories {
+        let name = plain_name(directory);
+        let similar_paths = Vec::from_iter(paths.iter().filter(|path| plain_name(path) == name));
+        let similar_directories = directories.iter().filter(|other| plain_name(other) == name);
+        let path = if let Some(same) = paths.iter().find(|path| path.as_str() == directory) {
+            same
+        } else if similar_paths.len() == 1 && similar_directories.count() == 1 {
+            similar_paths[0]
+        } else if paths.len() == 1 && directories.len() == 1 {
+            &paths[0]
+        } else {
+            bail!(
                 "the backup lacks {directory}; it has {}, and --to DIR fetches them",
                 paths.join(", ")
-            ),
-        }
-    };
-    directories.iter().map(find).collect()
+            );
+        };
+        matched.push(path.as_str());
+    }
+    Ok(matched)
 }
 
 /// The name of a volume's directory without its namespace and podman's additions: `db` for both

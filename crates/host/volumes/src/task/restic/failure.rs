@@ -75,6 +75,27 @@ pub(in crate::task) enum Kind {
 }
 
 impl Kind {
+    /// Classifies a failure by its exit code or, for restic before 0.17, by its message.
+    fn classify(code: Option<i32>, message: &str) -> Kind {
+        let text = message.to_lowercase();
+        let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+        // S3 also says "does not exist" about a wrong access key
+        let lacks_config = has_any(&["config file", "stat(<config/>)"])
+            && has_any(&["does not exist", "no such file", "not found"])
+            && !text.contains("access key");
+        if code == Some(EXIT_NO_REPOSITORY) || lacks_config {
+            Kind::NoRepository
+        } else if code == Some(EXIT_LOCKED) || text.contains("already locked") {
+            Kind::Locked
+        } else if code == Some(EXIT_WRONG_KEY) || text.contains("wrong password") {
+            Kind::WrongKey
+        } else if is_refused_removal(message) && !text.contains("<lock") {
+            Kind::AppendOnly
+        } else {
+            Kind::Other
+        }
+    }
+
     /// The cause of a result, if restic has failed.
     pub(in crate::task) fn of<T>(result: &anyhow::Result<T>) -> Option<Kind> {
         Some(result.as_ref().err()?.downcast_ref::<Failure>()?.kind)
@@ -84,50 +105,8 @@ impl Kind {
 impl Failure {
     /// Finds the cause in the lines of restic's standard error.
     pub(super) fn new(code: Option<i32>, lines: &[String]) -> Failure {
-        // The message consists of restic's first line and its fatal line. If no sftp session has
-        // started, ssh's error replaces them. The exit code or that message then decides the kind.
-        let (of_ssh, own): (Vec<_>, Vec<_>) =
-            lines.iter().partition(|line| line.starts_with(FROM_SSH));
-        let own = Vec::from_iter(own.into_iter().map(|line| text_of(line)));
-        let fatal = own
-            .iter()
-            .find(|line| line.contains("Fatal: ") || line.contains("already locked"));
-        let mut parts = Vec::from_iter(own.first().into_iter().chain(fatal).map(String::as_str));
-        parts.dedup();
-        if let Some(refused) = parts
-            .iter()
-            .find(|line| line.contains("unable to start the sftp session"))
-        {
-            let mut said = of_ssh
-                .iter()
-                .filter_map(|line| Some(line.split_once(": ")?.1));
-            parts = if refused.contains(super::DIRECTORY) {
-                // between machines, fleetd takes the place of ssh
-                vec![said.next_back().unwrap_or(refused)]
-            } else {
-                let cause = said.rfind(|line| SSH_ERRORS.iter().any(|error| line.contains(error)));
-                [NO_LOGIN].into_iter().chain(cause).collect()
-            };
-        }
-        let parts = parts
-            .iter()
-            .map(|part| part.trim().trim_end_matches('.').replace("Fatal: ", ""));
-        let message = Vec::from_iter(parts).join("; ");
-        let text = message.to_lowercase();
-        let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
-        let lacks_config = has(&["config file", "stat(<config/>)"])
-            && has(&["does not exist", "no such file", "not found"]);
-        let kind = if code == Some(EXIT_NO_REPOSITORY) || (lacks_config && !has(&["access key"])) {
-            Kind::NoRepository
-        } else if code == Some(EXIT_LOCKED) || has(&["already locked"]) {
-            Kind::Locked
-        } else if code == Some(EXIT_WRONG_KEY) || has(&["wrong password"]) {
-            Kind::WrongKey
-        } else if is_refused_removal(&message) && !has(&["<lock"]) {
-            Kind::AppendOnly
-        } else {
-            Kind::Other
-        };
+        let message = summarize(lines);
+        let kind = Kind::classify(code, &message);
         Failure { kind, message }
     }
 
@@ -136,6 +115,44 @@ impl Failure {
         let mut words = self.message.split_once("by PID ")?.1.split(' ');
         Some((words.next()?.parse().ok()?, words.nth(1)?))
     }
+}
+
+/// Joins restic's first line and its fatal line. If no sftp session has started, ssh's error
+/// replaces them.
+fn summarize(lines: &[String]) -> String {
+    let (of_ssh, of_restic): (Vec<_>, Vec<_>) =
+        lines.iter().partition(|line| line.starts_with(FROM_SSH));
+    let of_restic = Vec::from_iter(of_restic.into_iter().map(|line| text_of(line)));
+    let fatal = of_restic
+        .iter()
+        .find(|line| line.contains("Fatal: ") || line.contains("already locked"));
+    let first_and_fatal = of_restic.first().into_iter().chain(fatal);
+    let mut parts = Vec::from_iter(first_and_fatal.map(String::as_str));
+    parts.dedup();
+    if let Some(&sftp_error) = parts
+        .iter()
+        .find(|line| line.contains("unable to start the sftp session"))
+    {
+        parts = explain_sftp_error(sftp_error, &of_ssh);
+    }
+    let parts = parts
+        .iter()
+        .map(|part| part.trim().trim_end_matches('.').replace("Fatal: ", ""));
+    Vec::from_iter(parts).join("; ")
+}
+
+/// Returns the parts of a message that says why no sftp session has started.
+fn explain_sftp_error<'a>(sftp_error: &'a str, ssh_lines: &[&'a String]) -> Vec<&'a str> {
+    let mut messages = ssh_lines
+        .iter()
+        .filter_map(|&line| Some(line.split_once(": ")?.1));
+    let is_within_cluster = sftp_error.contains(super::DIRECTORY);
+    if is_within_cluster {
+        // between machines, fleetd takes the place of ssh, and its last line is the cause
+        return vec![messages.next_back().unwrap_or(sftp_error)];
+    }
+    let cause = messages.rfind(|line| SSH_ERRORS.iter().any(|error| line.contains(error)));
+    [NO_LOGIN].into_iter().chain(cause).collect()
 }
 
 /// Whether a line reports a failure that restic would retry in vain.
@@ -189,9 +206,11 @@ pub(super) fn retried(line: &str) -> Option<(&str, &str)> {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "restic: {:.MAX_CHARACTERS$}", self.message)?;
+        if self.kind == Kind::AppendOnly {
+            return write!(f, "; the target is append-only");
+        }
         let text = self.message.to_lowercase();
         match REMEDIES.iter().find(|(part, _)| text.contains(part)) {
-            _ if self.kind == Kind::AppendOnly => write!(f, "; the target is append-only"),
             Some((_, remedy)) => write!(f, "; {remedy}"),
             None => Ok(()),
         }

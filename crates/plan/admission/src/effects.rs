@@ -93,18 +93,21 @@ fn settled(cluster: &Cluster, context: &PlanContext) -> Cluster {
 /// Returns the units that get their first machine, or lose one machine and gain another. A global
 /// unit that only gains further machines is left out.
 fn scheduled_moves(before: &Cluster, after: &Cluster) -> Vec<Move> {
-    let mut had = machines_by_unit(before);
-    let moves = machines_by_unit(after)
-        .into_iter()
-        .filter_map(|(unit, new)| {
-            let old = had.remove(unit).unwrap_or_default();
-            let from = old.difference(&new).next().copied().cloned();
-            (!new.is_subset(&old) && (from.is_some() || old.is_empty())).then(|| Move {
+    let mut old_machines = machines_by_unit(before);
+    let mut moves = Vec::new();
+    for (unit, new) in machines_by_unit(after) {
+        let old = old_machines.remove(unit).unwrap_or_default();
+        let from = old.difference(&new).next().copied().cloned();
+        let gains_machine = !new.is_subset(&old);
+        let loses_machine = from.is_some();
+        if gains_machine && (loses_machine || old.is_empty()) {
+            moves.push(Move {
                 unit: unit.clone(),
                 from,
-            })
-        });
-    moves.collect()
+            });
+        }
+    }
+    moves
 }
 
 fn machines_by_unit(cluster: &Cluster) -> BTreeMap<&UnitName, BTreeSet<&MachineId>> {
@@ -126,10 +129,13 @@ fn moves_of_reboot(cluster: &Cluster, machine: &MachineId) -> Vec<Move> {
         Vec::from_iter(assigned.filter_map(|(unit, _)| Some((unit, options(cluster, unit)?))));
     let moves = units.iter().filter_map(|&(unit, options)| {
         let ties = Ties::find(options.local_volumes().first()?, units.iter().copied());
+        if ties.are_pinned() {
+            return None;
+        }
         let mut others = cluster
             .machines
             .values()
-            .filter(|other| other.id != *machine && !ties.are_pinned());
+            .filter(|other| other.id != *machine);
         let can_leave = others.any(|other| {
             ties.requirements()
                 .all(|tied| cluster.is_suitable(other, tied))

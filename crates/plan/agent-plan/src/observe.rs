@@ -4,6 +4,7 @@
 //! that it outlasts a restart of fleetd. `unit.goal` has what the schedule wants of a unit, while
 //! `unit.orders` has the requests to restart, reload or stop it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::{ActiveState, Ending, Kind, Status, UnitSpec, Verb};
@@ -89,7 +90,11 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     if matches!(event, UnitEvent::StartQueued(Ok(()))) {
         renew_init_containers(state, name, now);
     }
-    let has_trigger = is_replacement(state, name, &event) && renew_triggers(state, name, now);
+    let has_renewed_triggers = if is_replacement(state, name, &event) {
+        renew_triggers(state, name, now)
+    } else {
+        false
+    };
     let Some(unit) = state.units.get_mut(name) else {
         return;
     };
@@ -107,15 +112,14 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 state.notes.push((name.clone(), Note::NotLaunched));
             }
         }
-        UnitEvent::Prepared(file) => {
-            result = file.map(|file| {
-                if let Some(Operation::Prepare(hash)) = unit.attempt.operation {
-                    unit.next_version = Some(Version::new(name, hash, file));
-                    unit.is_fetched = false;
-                }
-                unit.attempt.succeed();
-            });
+        UnitEvent::Prepared(Ok(file)) => {
+            if let Some(Operation::Prepare(hash)) = unit.attempt.operation {
+                unit.next_version = Some(Version::new(name, hash, file));
+                unit.is_fetched = false;
+            }
+            unit.attempt.succeed();
         }
+        UnitEvent::Prepared(Err(failure)) => result = Err(failure),
         UnitEvent::Fetching(version, text) => {
             unit.fetch_progress = Some(FetchProgress { version, text });
         }
@@ -130,7 +134,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         UnitEvent::Stopped(status) => result = stop_ended(unit, status, now),
         UnitEvent::Changed(change, outcome) => {
             result = changed(unit, change, outcome, now);
-            if has_trigger && matches!(unit.goal.intent, Intent::Load(_)) {
+            if has_renewed_triggers && matches!(unit.goal.intent, Intent::Load(_)) {
                 unit.watch_activation(now);
             }
         }
@@ -156,10 +160,11 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             }
         }
         UnitEvent::Checked { run, result } => {
-            match &result {
-                _ if !unit.counts_check(run, result.is_ok()) => {}
-                Ok(()) => unit.checks.count_passes(1),
-                Err(output) => unit.checks.count_failure(output),
+            if unit.counts_check(run, result.is_ok()) {
+                match &result {
+                    Ok(()) => unit.checks.count_passes(1),
+                    Err(output) => unit.checks.count_failure(output),
+                }
             }
             if let Some(check) = unit.file.health_check() {
                 unit.health.checked(check, run, result, now);
@@ -183,13 +188,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         }
     }
     if let Err(failure) = result {
-        unit.wait = None;
-        unit.is_fetched &= failure.kind != FailureKind::NotFetched;
-        unit.attempt.fail(failure, now.monotonic);
-        // drop the failure of an earlier intent, or a client would take it for the outcome of its
-        // own request
-        let is_obsolete = unit.attempt.intent != unit.goal.intent;
-        unit.attempt.failure.take_if(|_| is_obsolete);
+        attempt_failed(unit, failure, now);
     }
     unit.notice_failure(now.monotonic);
     unit.follow_run(now);
@@ -198,6 +197,20 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     let is_intermediate = is_reading && unit.attempt.is_changing() && !unit.may_be_up();
     if !is_intermediate {
         state.changed.insert(name.clone());
+    }
+}
+
+/// Records the failure of the operation that the agent has attempted on a unit.
+fn attempt_failed(unit: &mut Unit, failure: Failure, now: Time) {
+    unit.wait = None;
+    if failure.kind == FailureKind::NotFetched {
+        unit.is_fetched = false;
+    }
+    unit.attempt.fail(failure, now.monotonic);
+    // drop the failure of an earlier intent, or a client would take it for the outcome of its own
+    // request
+    if unit.attempt.intent != unit.goal.intent {
+        unit.attempt.failure = None;
     }
 }
 
@@ -275,8 +288,9 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
         ending,
     } = reading;
     if status.is_up() {
+        let previous_ending = unit.launch.ending.take();
         // reset the back-off after a job has succeeded
-        if unit.launch.ending.take() == Some(Ending::Finished) {
+        if previous_ending == Some(Ending::Finished) {
             (unit.launch.restarts, unit.restart_backoff) = (0, RestartBackoff::default());
         }
     } else {
@@ -351,25 +365,8 @@ fn changed(
             unit.goal.start_request = None;
         }
         (FileChange::Written { install_problem }, Some(version)) => {
-            // until its reload, the unit keeps reporting the version that its processes have read
-            let previous = unit
-                .reload
-                .read_version
-                .or(unit.file.version().map(|version| version.hash));
-            unit.reload.read_version = previous.filter(|_| in_place == Some(InPlace::Reload));
-            if unit.health_check() != version.spec.requirements.health_check.as_deref() {
-                unit.health.check_again();
-            }
-            unit.file = FileState::Present(version);
-            (unit.next_version, unit.install_problem) = (None, install_problem);
-            unit.restart_backoff = RestartBackoff::default();
-            unit.health.forget_restarts();
-            if in_place.is_some() {
-                unit.watch_running(now);
-            } else {
-                unit.advance(Transition::FileWritten);
-                unit.launch.forget_crash();
-            }
+            unit.install_problem = install_problem;
+            file_written(unit, version, in_place, now);
         }
         (FileChange::Uncertain, write) => {
             let version = unit.file.version().cloned().or(write);
@@ -394,6 +391,30 @@ fn changed(
     }
     unit.launch.problem = None;
     Ok(())
+}
+
+/// Records that a version is on the disk. With `in_place`, the unit keeps running across the update.
+fn file_written(unit: &mut Unit, version: Arc<Version>, in_place: Option<InPlace>, now: Time) {
+    // until its reload, the unit keeps reporting the version that its processes have read
+    unit.reload.read_version = if in_place == Some(InPlace::Reload) {
+        let replaced = unit.file.version().map(|version| version.hash);
+        unit.reload.read_version.or(replaced)
+    } else {
+        None
+    };
+    if unit.health_check() != version.spec.requirements.health_check.as_deref() {
+        unit.health.check_again();
+    }
+    unit.file = FileState::Present(version);
+    unit.next_version = None;
+    unit.restart_backoff = RestartBackoff::default();
+    unit.health.forget_restarts();
+    if in_place.is_some() {
+        unit.watch_running(now);
+    } else {
+        unit.advance(Transition::FileWritten);
+        unit.launch.forget_crash();
+    }
 }
 
 fn start_queued(unit: &mut Unit) {

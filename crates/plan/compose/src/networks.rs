@@ -12,14 +12,28 @@ use crate::yaml::Node;
 const FIRST_USER_PORT: &str = "net.ipv4.ip_unprivileged_port_start";
 
 impl Converter<'_> {
-    /// Publishes the service's ports, and then joins its networks. With several replicas, fixed
-    /// ports go into a drop-in of the first instance.
+    /// Publishes the service's ports, and then joins its networks.
     pub(crate) fn convert_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        self.publish_ports(name, service, unit);
+        self.allow_low_ports(service, unit);
+        if let Some(mode) = service.take_text("network_mode") {
+            let shared = mode.strip_prefix("service:");
+            let shared = shared.map(|other| format!("{}.container", self.own_name(other)));
+            unit.add("Network", &shared.unwrap_or(mode));
+        } else if self.joins_host(service) {
+            service.take("networks");
+            unit.add("Network", "host");
+        } else {
+            self.join_networks(name, service, unit);
+        }
+    }
+
+    /// Converts `ports`. With several replicas, fixed ports go into a drop-in of the first instance.
+    fn publish_ports(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         let mut first_instance = Unit::new("Container");
+        // where the Compose file has the last port of `first_instance`; none without such a port
         let mut line = None;
-        let has_own_ports = service
-            .get("network_mode")
-            .is_none_or(|mode| ["", "bridge", "default"].contains(&mode.text()));
+        let has_own_ports = has_bridge_mode(service);
         for port in service.take_items("ports") {
             let Some(text) = self.convert_port(name, port.clone()) else {
                 continue;
@@ -27,7 +41,8 @@ impl Converter<'_> {
             if !has_own_ports {
                 self.note(&port, "podman ignores this port, because of network_mode");
             }
-            if self.project.uses_front() && matches!(text.rsplit(':').nth(1), Some("80" | "443")) {
+            let published = text.rsplit(':').nth(1);
+            if self.project.uses_front() && matches!(published, Some("80" | "443")) {
                 self.report(&port, "the front has this port; remove the project's own proxy, or give the service a Domain= instead");
             }
             if let Some((address, target)) = without_published_port(&text) {
@@ -47,26 +62,25 @@ impl Converter<'_> {
             let path = format!("{}@1.container.d/ports.conf", self.own_name(name));
             self.write_unit(line, path, &first_instance);
         }
+    }
+
+    /// Sets [`FIRST_USER_PORT`] in the container's own network namespace, unless the service does.
+    fn allow_low_ports(&self, service: &Node, unit: &mut Unit) {
         let sysctls = service
             .get("sysctls")
             .cloned()
             .unwrap_or_default()
             .into_entries();
-        if has_own_ports
+        if has_bridge_mode(service)
             && !self.joins_host(service)
             && sysctls.iter().all(|(key, _)| *key != FIRST_USER_PORT)
         {
             unit.add("Sysctl", &format!("{FIRST_USER_PORT}=0"));
         }
-        if let Some(mode) = service.take_text("network_mode") {
-            let shared = mode.strip_prefix("service:");
-            let shared = shared.map(|other| format!("{}.container", self.own_name(other)));
-            return unit.add("Network", &shared.unwrap_or(mode));
-        }
-        if self.joins_host(service) {
-            service.take("networks");
-            return unit.add("Network", "host");
-        }
+    }
+
+    /// Adds a `Network=` for each of the service's `networks`, or for the default network.
+    fn join_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         let mut networks = service.take_entries("networks");
         if networks.is_empty() {
             networks.push(("default".to_owned(), Node::default()));
@@ -269,6 +283,13 @@ impl Converter<'_> {
                 .to_owned(),
         )
     }
+}
+
+/// Whether `network_mode` is absent or names the bridge, so that the container has its own ports.
+fn has_bridge_mode(service: &Node) -> bool {
+    service
+        .get("network_mode")
+        .is_none_or(|mode| ["", "bridge", "default"].contains(&mode.text()))
 }
 
 /// Returns the address and the container's port if a `PublishPort=` names no port of the machine,

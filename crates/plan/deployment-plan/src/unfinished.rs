@@ -4,7 +4,8 @@
 //! therefore continues the changes of the first that it does not mention, unless it prunes.
 //!
 //! For example, one request updates `db` and `web`, and a second one names only `web`. The second
-//! deployment then also completes the update of `db`.
+//! deployment then also completes the update of `db`. It has *inherited* `db`: a rollback returns to
+//! the version from before the first request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,24 +38,25 @@ pub(crate) fn continued(
     {
         let group = deployment.group_of(unit);
         let is_given_up = group.is_some_and(|group| is_doomed.get(group) == Some(&true));
-        let state = group.map(|group| deployment.group_state(group));
+        let group_state = group.map(|group| deployment.group_state(group));
+        let is_outstanding =
+            group_state == Some(GroupState::Waiting) || unfinished.contains_key(&unit.name);
         if unit.action.is_removal() {
             if deployment.removes(unit) {
                 merged.removals.insert(unit.name.clone());
             }
         } else if is_given_up {
             // complete the rollback of a unit that the replaced deployment has added
-            if state == Some(GroupState::Withdrawing) && unit.before.is_none() {
+            if group_state == Some(GroupState::Withdrawing) && unit.before.is_none() {
                 merged.removals.insert(unit.name.clone());
             }
         } else if unit.action.is_change()
-            && (state == Some(GroupState::Waiting) || unfinished.contains_key(&unit.name))
+            && is_outstanding
             && let Some(stored) = cluster.files.get(&unit.hash)
         {
-            let (file, state) = (
-                Arc::clone(&stored.file),
-                (!unit.outside).then_some(unit.state),
-            );
+            let file = Arc::clone(&stored.file);
+            // an instance that was started by hand keeps its state, and stays outside the set
+            let state = (!unit.outside).then_some(unit.state);
             merged
                 .units
                 .insert(unit.name.clone(), DesiredUnit { file, state });
@@ -62,17 +64,23 @@ pub(crate) fn continued(
             merged.canary |= deployment.canary;
         }
     }
-    let own: BTreeSet<&String> = request.own_credentials.iter().collect();
-    let credentials = content.credentials.iter();
-    for credential in credentials.filter(|credential| !own.contains(&credential.name)) {
-        if credential.action == CredentialAction::Set && deployment.failures.is_empty() {
-            merged
-                .credentials
-                .retain(|other| other.name != credential.name);
-            merged.credentials.push(credential.clone());
-        }
+    if deployment.failures.is_empty() {
+        continue_credentials(&mut merged, content);
     }
     merged
+}
+
+/// Adds the credentials that the replaced deployment sets, except those in the request's directory.
+fn continue_credentials(request: &mut Request, replaced: &Content) {
+    let own: BTreeSet<&String> = request.own_credentials.iter().collect();
+    for credential in &replaced.credentials {
+        if credential.action == CredentialAction::Set && !own.contains(&credential.name) {
+            request
+                .credentials
+                .retain(|other| other.name != credential.name);
+            request.credentials.push(credential.clone());
+        }
+    }
 }
 
 /// For each group, whether it or an earlier one will not succeed.
@@ -101,7 +109,7 @@ pub(crate) fn unfinished_units<'a>(
         state => !state.has_ended(),
     };
     let groups = content.groups.iter().enumerate();
-    let open: BTreeSet<usize> = groups
+    let open_ties: BTreeSet<usize> = groups
         .filter(|(index, _)| is_open(*index))
         .map(|(_, group)| group.tie)
         .collect();
@@ -112,8 +120,9 @@ pub(crate) fn unfinished_units<'a>(
         let state = deployment.group_state(group);
         let has_begun = !matches!(state, GroupState::Waiting | GroupState::Skipped);
         let tie = content.groups.get(group).map(|group| group.tie);
-        tie.is_some_and(|tie| open.contains(&tie))
-            && (has_begun || unit.inherited || unit.before.is_none())
+        let may_roll_back = tie.is_some_and(|tie| open_ties.contains(&tie));
+        let may_have_changed = has_begun || unit.inherited || unit.before.is_none();
+        may_have_changed && may_roll_back
     };
     let units = content.units.iter().filter(is_unfinished);
     units.map(|unit| (&unit.name, unit)).collect()

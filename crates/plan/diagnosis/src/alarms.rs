@@ -26,6 +26,21 @@ pub struct Lists<'a> {
     pub load: &'a Load,
 }
 
+/// A problem that is worth an alarm.
+struct Alarm {
+    /// The beginning of the text, which is also the key.
+    subject: String,
+    /// The rest of the text; may be empty.
+    detail: String,
+}
+
+impl Alarm {
+    fn into_key_and_text(self) -> (String, String) {
+        let text = joined(&self.subject, &self.detail);
+        (self.subject, text)
+    }
+}
+
 /// Returns each problem as a key and a text. The key, such as `Unit web.service`, stays the same
 /// while the problem lasts, even if the details in the text change. `now` is in seconds since the
 /// Unix epoch.
@@ -39,101 +54,105 @@ pub fn problems(lists: Lists<'_>, now: u64) -> Vec<(String, String)> {
         load,
     } = lists;
     let name = |id: &str| name(status, id);
-    // pairs of a subject, which becomes the key, and a detail, which may be empty
-    let mut found = Vec::new();
+    let mut alarms = Vec::new();
     for machine in machines {
         let name = name(&machine.machine_id);
-        found
-            .extend((!machine.live).then(|| (format!("Machine {name} is offline"), String::new())));
-        found.extend(
-            machine
-                .unstable
-                .map(|it| (format!("Machine {name} is unstable"), it.describe(&name))),
-        );
+        if !machine.live {
+            alarms.push(Alarm {
+                subject: format!("Machine {name} is offline"),
+                detail: String::new(),
+            });
+        }
+        if let Some(instability) = machine.unstable {
+            alarms.push(Alarm {
+                subject: format!("Machine {name} is unstable"),
+                detail: instability.describe(&name),
+            });
+        }
     }
     for member in status.members.iter().filter(|it| !it.copies.is_empty()) {
-        found.push((
-            format!("Machine {} has a clone", name(&member.machine_id)),
-            member.copies.join(", "),
-        ));
+        alarms.push(Alarm {
+            subject: format!("Machine {} has a clone", name(&member.machine_id)),
+            detail: member.copies.join(", "),
+        });
     }
-    found.extend(load.nearly_full_disks().map(|(id, disk)| {
-        (
-            format!("The disk {} of {} is nearly full", disk.path, name(id)),
-            disk.room_text(),
-        )
-    }));
-    let failed = sets
-        .iter()
-        .filter_map(|it| it.deployment.as_ref())
-        .filter(|it| it.state == Phase::Failed);
-    found.extend(failed.map(|deployment| {
-        (
-            format!(
-                "Deployment {} of {} has failed",
-                deployment.number, deployment.set
-            ),
-            deployment
-                .failures
-                .first()
-                .map(|failure| format!("{}: {}", failure.unit, failure.reason))
-                .unwrap_or_default(),
-        )
-    }));
-    found.extend(
-        units
-            .iter()
-            .filter(|it| it.name != REBOOT_JOB)
-            .flat_map(|it| unit_problems(it, name, now)),
-    );
-    found.extend(failed_runs(units, runs).into_iter().map(|job| {
-        (
-            about(&job.unit),
-            format!("its last run has failed: {}", job.run.message()),
-        )
-    }));
-    let with_text =
-        |(subject, detail): (String, String)| (subject.clone(), joined(&subject, &detail));
-    found.into_iter().map(with_text).collect()
+    for (id, disk) in load.nearly_full_disks() {
+        alarms.push(Alarm {
+            subject: format!("The disk {} of {} is nearly full", disk.path, name(id)),
+            detail: disk.room_text(),
+        });
+    }
+    alarms.extend(sets.iter().filter_map(failed_deployment));
+    for unit in units.iter().filter(|it| it.name != REBOOT_JOB) {
+        alarms.extend(unit_problems(unit, name, now));
+    }
+    for job in failed_runs(units, runs) {
+        alarms.push(Alarm {
+            subject: about(&job.unit),
+            detail: format!("its last run has failed: {}", job.run.message()),
+        });
+    }
+    alarms.into_iter().map(Alarm::into_key_and_text).collect()
+}
+
+fn failed_deployment(set: &Set) -> Option<Alarm> {
+    let deployment = set.deployment.as_ref()?;
+    if deployment.state != Phase::Failed {
+        return None;
+    }
+    Some(Alarm {
+        subject: format!(
+            "Deployment {} of {} has failed",
+            deployment.number, deployment.set
+        ),
+        detail: deployment
+            .failures
+            .first()
+            .map(|failure| format!("{}: {}", failure.unit, failure.reason))
+            .unwrap_or_default(),
+    })
 }
 
 fn about(unit: &str) -> String {
     format!("Unit {unit}")
 }
 
-/// Returns the subject and the detail of each problem of a unit. For a global unit, the subject
-/// includes the machine, so that each machine gets an alarm of its own.
-fn unit_problems(
-    unit: &UnitStatus,
-    name: impl Fn(&str) -> String,
-    now: u64,
-) -> Vec<(String, String)> {
+/// Returns the problems of a unit. For a global unit, the subject includes the machine, so that
+/// each machine gets an alarm of its own.
+fn unit_problems(unit: &UnitStatus, name: impl Fn(&str) -> String, now: u64) -> Vec<Alarm> {
     if !unit.pending_reason.is_empty() && !unit.skipped {
-        return vec![(about(&unit.name), joined("pending", &unit.pending_reason))];
+        return vec![Alarm {
+            subject: about(&unit.name),
+            detail: joined("pending", &unit.pending_reason),
+        }];
     }
-    unit.states
-        .iter()
-        .filter_map(|state| {
-            let (what, why) = match state.activity() {
-                activity if activity.needs_attention(state.reason()) => {
-                    (activity.as_str(), state.reason())
-                }
-                _ if state.all_restarts() > 1
-                    && !state.crash.is_empty()
-                    && now.saturating_sub(state.since) < RECENT_RESTART =>
-                {
-                    ("restarted repeatedly", &*state.crash)
-                }
-                _ => return None,
-            };
-            let (subject, machine) = (about(&unit.name), name(&state.machine_id));
-            Some(if unit.global {
-                (format!("{subject} on {machine}"), joined(what, why))
-            } else {
-                (subject, joined(&format!("{what} on {machine}"), why))
-            })
-        })
-        .collect()
+    let mut alarms = Vec::new();
+    for state in &unit.states {
+        let activity = state.activity();
+        let keeps_crashing = state.all_restarts() > 1
+            && !state.crash.is_empty()
+            && now.saturating_sub(state.since) < RECENT_RESTART;
+        let (what, why) = if activity.needs_attention(state.reason()) {
+            (activity.as_str(), state.reason())
+        } else if keeps_crashing {
+            ("restarted repeatedly", &*state.crash)
+        } else {
+            continue;
+        };
+        let (subject, machine) = (about(&unit.name), name(&state.machine_id));
+        alarms.push(if unit.global {
+            Alarm {
+                subject: format!("{subject} on {machine}"),
+                detail: joined(what, why),
+            }
+        } else {
+            Alarm {
+                subject,
+                detail: joined(&format!("{what} on {machine}"), why),
+            }
+        });
+    }
+    alarms
 }
 
 fn joined(subject: &str, detail: &str) -> String {

@@ -42,14 +42,13 @@ impl Converter<'_> {
             self.add_lines(".gitignore", &[".env".to_owned()])?;
         }
         if matches!(self.runtime, Runtime::Image(_)) {
-            let files = Vec::from_iter(
-                IMAGE_IGNORE_FILES
-                    .into_iter()
-                    .filter(|file| *file == IMAGE_IGNORE_FILES[0] || self.project.has(file)),
-            );
-            return files
-                .into_iter()
-                .try_for_each(|file| self.add_lines(file, &lines));
+            for file in IMAGE_IGNORE_FILES {
+                // only `.dockerignore` is created if the project lacks it
+                if file == ".dockerignore" || self.project.has(file) {
+                    self.add_lines(file, &lines)?;
+                }
+            }
+            return Ok(());
         }
         if !self.project.has(FLEETIGNORE) {
             let first = self.initial_fleetignore()?;
@@ -60,6 +59,7 @@ impl Converter<'_> {
             self.result
                 .additions
                 .insert(format!("{path}/.gitkeep"), String::new());
+            // an ignored parent would hide it: `public/uploads` also needs `!/public/`
             lines.extend(
                 path.match_indices('/')
                     .map(|(end, _)| format!("!/{}/", &path[..end])),

@@ -99,44 +99,41 @@ impl Converter<'_> {
             lines.push(format!("ImageFrom={}\nResolveNames=yes", options.engine));
         }
         if matches!(kind, Kind::Web | Kind::Worker) {
-            // with uploads, all instances share one machine, so a second one would fail with the
-            // first
-            let default = if kind == Kind::Web && options.uploads.is_none() {
-                WEB_INSTANCES
-            } else {
-                1
-            };
-            lines.push(format!(
-                "Instances={}",
-                process.instances.unwrap_or(default)
-            ));
-            lines.extend(
-                options
-                    .uploads
-                    .is_none()
-                    .then(|| "AvoidUnits=%p@*.service".to_owned()),
-            );
-            lines.extend(
-                self.servers()
-                    .iter()
-                    .map(|server| format!("LogsInTo={server}")),
-            );
-            if kind == Kind::Web {
-                lines.push("Port=http:auto".to_owned());
-                lines.extend(options.domains.iter().map(|domain| {
-                    format!(
-                        "Domain={}",
-                        domain.to_string().trim_start_matches("https://")
-                    )
-                }));
-                lines.push("UpdateOrder=blue-green".to_owned());
-            }
-            lines.push("UpdateSettleSec=3".to_owned());
+            lines.extend(self.instance_options(process, kind));
             lines.extend(self.health_check(process, kind));
         }
         if options.uploads.is_some() {
             lines.push(format!("{SHARED_VOLUME}\nVolumeBackup=daily"));
         }
+        lines
+    }
+
+    /// The options that place, expose and update the instances of a process that keeps running.
+    fn instance_options(&self, process: &Process, kind: Kind) -> Vec<String> {
+        // with uploads, all instances share one machine, so a second one would fail with the first
+        let can_spread = self.options.uploads.is_none();
+        let default = if kind == Kind::Web && can_spread {
+            WEB_INSTANCES
+        } else {
+            1
+        };
+        let instances = process.instances.unwrap_or(default);
+        let mut lines = vec![format!("Instances={instances}")];
+        if can_spread {
+            lines.push("AvoidUnits=%p@*.service".to_owned());
+        }
+        for server in self.servers() {
+            lines.push(format!("LogsInTo={server}"));
+        }
+        if kind == Kind::Web {
+            lines.push("Port=http:auto".to_owned());
+            for domain in self.options.domains.iter() {
+                let url = domain.to_string();
+                lines.push(format!("Domain={}", url.trim_start_matches("https://")));
+            }
+            lines.push("UpdateOrder=blue-green".to_owned());
+        }
+        lines.push("UpdateSettleSec=3".to_owned());
         lines
     }
 

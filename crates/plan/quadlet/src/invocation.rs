@@ -8,7 +8,7 @@ use unitfile::{UnitName, expand_specifiers};
 
 use crate::{Quadlet, input};
 
-/// The options that concern a machine: the long name, a second one, and the key of a Quadlet.
+/// The options that concern a machine: the long name, an alias or "", and the key of a Quadlet.
 const OPTIONS: [(&str, &str, &str); 13] = [
     ("--device", "", "AddDevice"),
     ("--hostname", "-h", "HostName"),
@@ -64,16 +64,12 @@ impl Invocation {
                 arguments.push(format!("{option}={mode}{value}"));
             }
         }
-        arguments.extend(
-            adapted
-                .value("Device")
-                .map(|it| format!("--opt=device={it}")),
-        );
-        arguments.extend(
-            adapted
-                .value("Options")
-                .map(|options| format!("--opt=o={options}")),
-        );
+        if let Some(device) = adapted.value("Device") {
+            arguments.push(format!("--opt=device={device}"));
+        }
+        if let Some(options) = adapted.value("Options") {
+            arguments.push(format!("--opt=o={options}"));
+        }
         arguments.extend(adapted.words("PodmanArgs"));
         Invocation::parse(&Vec::from_iter(
             arguments
@@ -95,6 +91,7 @@ impl Invocation {
         let mut found = Vec::new();
         for command in scripts.chain([outer.clone()]) {
             let mut rest = command.iter();
+            // each `any` consumes the words up to its match, so `rest` begins after `run`
             while rest.any(is_engine) && rest.any(|word| word == "run" || word == "create") {
                 found.push(Invocation::parse(&mut rest));
             }
@@ -105,18 +102,16 @@ impl Invocation {
     /// Reads options up to the image.
     pub(crate) fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Invocation {
         let (mut arguments, mut options) = (arguments.into_iter().peekable(), Vec::new());
-        // a variable may stand for further options
+        // a variable such as `$OPTIONS` is skipped, instead of being taken for the image
         while let Some(word) = arguments.next_if(|word| word.starts_with(['-', '$', '\\'])) {
             let Some((name, attached)) = split_option(word) else {
                 continue;
             };
             let value = attached
                 .or_else(|| Some(arguments.next_if(|next| !next.starts_with('-'))?.as_str()));
-            let long = OPTIONS
-                .iter()
-                .find(|(_, short, ..)| *short == name)
-                .map(|(long, ..)| (*long).to_owned());
-            options.extend(value.map(|value| (long.unwrap_or(name), value.to_owned())));
+            if let Some(value) = value {
+                options.push((long_name(&name).to_owned(), value.to_owned()));
+            }
         }
         Invocation(options)
     }
@@ -136,7 +131,16 @@ impl Invocation {
     }
 }
 
-/// Splits `--name=web` or `-dp80:80` into the option and its value. `None` if it takes no value.
+/// Returns `--publish` for `-p`. A name that is not an alias stays as it is.
+fn long_name(name: &str) -> &str {
+    match OPTIONS.iter().find(|(_, alias, _)| *alias == name) {
+        Some(&(long, ..)) => long,
+        None => name,
+    }
+}
+
+/// Splits `--name=web` or `-dp80:80` into the option and its attached value. `--name` alone has no
+/// attached value. Returns `None` for a switch such as `--rm`, and for a word that is not an option.
 fn split_option(word: &str) -> Option<(String, Option<&str>)> {
     if word.starts_with("--") {
         let (name, value) = word

@@ -32,17 +32,23 @@ impl Snapshot {
         machine: MachineKey,
     ) -> impl Iterator<Item = &Need> {
         self.needs_of(unit).iter().filter(move |need| {
-            // until when a machine had the subject; `None` unless the subject is missing there
-            let had_until = |machine: MachineKey| self.machines[machine].missing.get(&need.subject);
-            let started_without = |copy: WorkingCopy| {
-                had_until(copy.machine).is_some_and(|until| *until < copy.since)
-            };
-            had_until(machine).is_some()
-                && !self.units[unit].works_on.is_some_and(started_without)
+            self.machines[machine].missing.contains_key(&need.subject)
+                && !self.is_need_disproved(unit, &need.subject)
                 && !self.supplies(&need.subject)
         })
     }
 
+    /// Whether the unit works on a machine that already lacked the subject at the unit's start. If
+    /// `web` started at 10:00 and its program was deleted at 11:00, that disproves nothing.
+    fn is_need_disproved(&self, unit: UnitKey, subject: &Subject) -> bool {
+        let Some(WorkingCopy { machine, since }) = self.units[unit].works_on else {
+            return false;
+        };
+        let had_until = self.machines[machine].missing.get(subject);
+        had_until.is_some_and(|until| *until < since)
+    }
+
+    /// Whether the subject is one of the cluster's units, or a path in a managed volume.
     fn supplies(&self, subject: &Subject) -> bool {
         let has_record = |unit| self.units[unit].record.is_some();
         matches!(subject, Subject::Unit(name) if self.units.find(name.as_str()).is_some_and(has_record))
@@ -63,14 +69,12 @@ impl Snapshot {
                 .any(|other| self.machines[other].missing.contains_key(subject))
         };
         let mut unmet = self.unmet_needs(unit, machine);
-        Some(
-            &unmet
-                .find(|need| need.is_certain || has_failed_without(&need.subject))?
-                .subject,
-        )
+        let need = unmet.find(|need| need.is_certain || has_failed_without(&need.subject))?;
+        Some(&need.subject)
     }
 
-    /// What would fail if the unit came to a machine.
+    /// What would fail if the unit came to a machine: the unit, one of its ports, or a *follower*,
+    /// which names the unit in `MachineOf=`.
     pub(crate) fn failures_on(&self, unit: UnitKey, machine: MachineKey) -> Failures {
         let is_port_unusable = self.unusable_ports_of(unit, machine).next().is_some();
         if self.machines[machine].missing.is_empty() {
@@ -170,16 +174,16 @@ impl View<'_> {
             .filter(|port| port.is_taken && port.address.port() != ANY_AUTO_PORT)
             .map(|port| port.address.port())
             .filter(|&port| group.iter().any(|&member| self.listens_on(member, port)));
-        match taken.min() {
-            Some(port) if !self.is_port_taken(unit, machine) => {
-                // leave the address out, so that a message can count the equal refusals of several
-                // machines
-                Err(Refusal::Lacks(Subject::Path(
-                    (Ipv4Addr::UNSPECIFIED, port).into(),
-                )))
-            }
-            _ => Ok(()),
+        let Some(port) = taken.min() else {
+            return Ok(());
+        };
+        let is_taken_by_unit = self.is_port_taken(unit, machine);
+        if is_taken_by_unit {
+            return Ok(());
         }
+        // leave the address out, so that a message can count the equal refusals of several machines
+        let network_path = Subject::Path((Ipv4Addr::UNSPECIFIED, port).into());
+        Err(Refusal::Lacks(network_path))
     }
 
     /// Whether the unit's present machine has seen it listen on a port.
@@ -217,12 +221,13 @@ impl View<'_> {
         if !snapshot.may_leave_after_failure(unit, &group) {
             return None;
         }
-        let gain = |machine: MachineKey| {
+        let gained_need = |machine: MachineKey| {
             unmet_on(from).find(|subject| machines[machine].present.contains(*subject))
         };
-        // each move leaves fewer needs unmet, so the service does not go back and forth
+        // A move either ends a lack that is known to be fatal, or leaves fewer needs unmet. So the
+        // service does not go back and forth.
         let is_better = |machine| {
-            gain(machine).is_some()
+            gained_need(machine).is_some()
                 && snapshot.lack(unit, machine).is_none()
                 && (snapshot.lack(unit, from).is_some()
                     || unmet_on(machine).count() < unmet_on(from).count())
@@ -243,7 +248,7 @@ impl View<'_> {
                 is_better(machine) && self.check_group_despite_cordon(&group, machine).is_ok()
             })
         })?;
-        Some((to, Refusal::Lacks(gain(to)?.clone())))
+        Some((to, Refusal::Lacks(gained_need(to)?.clone())))
     }
 }
 

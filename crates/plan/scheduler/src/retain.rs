@@ -4,7 +4,8 @@
 //! two units that exclude each other, a global one leaves, else the one with the later name. Units
 //! that a machine has without being assigned to it come last: they evict no assigned unit.
 //!
-//! A departed machine keeps the units that are retained there: see [`Retention`].
+//! A *member* is a machine that is registered now. A lost or leaving machine has *departed*. It
+//! keeps the units that have a [`Retention`] there, such as a grace period.
 //!
 //! The stage takes all units off the machines to check, and puts them back one by one, so that each
 //! unit is checked against those before it. This happens only in memory. A unit's *peers* are the
@@ -82,6 +83,8 @@ impl Pass<'_> {
         ordered
     }
 
+    /// Puts a unit back on a machine if it may stay. Adding it to `work.units` makes the later
+    /// stages look at it again.
     fn retain_unit(&mut self, unit: UnitKey, machine: MachineKey) {
         let is_global = self.snapshot.units[unit].is_global();
         if !is_global && self.placements.is_placed(unit) {
@@ -136,7 +139,7 @@ impl Pass<'_> {
                 if !self.placements.is_on(unit, machine) {
                     continue;
                 }
-                if let Err(refusal) = self.view().check_company(unit, machine)
+                if let Err(refusal) = self.view().check_peers_and_volumes(unit, machine)
                     && self.admit_eviction(unit, machine, &refusal)
                 {
                     self.evict(unit, machine, refusal);
@@ -171,7 +174,7 @@ impl View<'_> {
     }
 
     /// Whether a unit still has the units of its `MachineOf=`, and one that brings the volumes it waits for.
-    fn check_company(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+    fn check_peers_and_volumes(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         self.check_peers(unit, machine, &[])?;
         if self.snapshot.volumes.running_apart.contains(&unit) {
             return Ok(());
@@ -187,14 +190,15 @@ impl View<'_> {
         let has_to_leave = self.snapshot.machines[machine].is_leaving()
             && !self.snapshot.units[unit].is_global()
             && self.snapshot.retention(unit, machine).is_none();
-        let unit = &self.snapshot.units[unit];
-        let is_stopping =
-            unit.is_assigned_to(machine) && unit.is_reported_by(machine) && !unit.starts_first();
-        if has_to_leave && !is_stopping {
-            Err(Refusal::MachineLeaving)
-        } else {
-            Ok(())
+        if !has_to_leave {
+            return Ok(());
         }
+        let unit = &self.snapshot.units[unit];
+        let is_stopping = unit.is_assigned_to(machine) && unit.is_reported_by(machine);
+        if is_stopping && !unit.starts_first() {
+            return Ok(());
+        }
+        Err(Refusal::MachineLeaving)
     }
 
     /// Whether any unit stays assigned to a lost or leaving machine.

@@ -5,6 +5,9 @@
 //! resource if it creates it, writes to it or answers on it. [`Boundary::judge`] decides how
 //! serious it is that two units use one resource.
 //!
+//! From the weakest to the strongest, the kinds of [`Usage`] are `MayName`, `Names`, `MayWrite` and
+//! `Claims`. In this file, `own` is a unit that is about to be stored, and `other` a stored unit.
+//!
 //! | file | content |
 //! |---|---|
 //! | `resource` | names, paths and ports, and when two of them overlap |
@@ -51,11 +54,12 @@ pub struct Boundary<'a> {
 /// What it means that two units use one resource, with a description. The worst comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Overlap {
-    /// Both declare it, and nothing in their files keeps them apart.
+    /// Both units declare the resource, and nothing in their files keeps them apart. A directory
+    /// with a new clash is refused.
     Clash(String),
-    /// One takes it from the other.
+    /// One unit would take the resource from the other. A new use counts as a change of that unit.
     Harm(String),
-    /// That may be intended.
+    /// The units may share the resource on purpose, or may never meet. This is at most a warning.
     Doubt(String),
 }
 
@@ -81,7 +85,7 @@ impl<'a> Boundary<'a> {
         for used in others
             .iter()
             .flat_map(Tenant::uses)
-            .filter(|used| used.usage > Usage::Names)
+            .filter(|used| used.usage >= Usage::MayWrite)
         {
             index.entry(used.resource).or_default().push(used);
         }
@@ -96,6 +100,7 @@ impl<'a> Boundary<'a> {
             if used.usage < Usage::Claims && claimed.contains(used.resource) {
                 continue;
             }
+            // with namespaces, a resource also meets those that it overlaps: `/srv` and `/srv/db`
             let rivals = if has_namespaces && used.resource.has_extent() {
                 Vec::from_iter(
                     index
@@ -158,7 +163,11 @@ impl<'a> Boundary<'a> {
         let mut others = Vec::from_iter(
             others.filter_map(|unit| Some(Tenant::new(&unit.name, self.stored(&unit.name)?))),
         );
-        let own = self.units.iter().filter(|_| !others.is_empty());
+        if others.is_empty() {
+            // there is nothing to compare the units with
+            return (Vec::new(), others);
+        }
+        let own = self.units.iter();
         let mut own = Vec::from_iter(own.map(|(name, file)| Tenant::new(name, file)));
         if own.iter().all(|tenant| tenant.namespace.is_none()) {
             return (own, others);
@@ -191,29 +200,38 @@ impl<'a> Boundary<'a> {
     /// Decides on two uses of resources that overlap. `None` if they do no harm.
     fn judge(&self, own: Use<'_>, other: Use<'_>) -> Option<Overlap> {
         let is_copy = own.unit.written_name() == other.unit.written_name();
-        match (own.usage, other.usage) {
-            (Usage::Claims, Usage::Claims) if own.unit.namespace == other.unit.namespace => {
-                self.judge_in_namespace(own, other)
-            }
-            _ if own.unit.namespace == other.unit.namespace || self.allow_shared => None,
-            (Usage::Claims, Usage::Claims) => self.judge_claims(own, other, is_copy),
-            // at most one unit claims it, which matters only if the new unit is in a namespace
-            _ if own.unit.namespace.is_none() => None,
-            (_, Usage::Claims) => self.judge_reference(own, other),
-            (Usage::Names, _) => None,
-            // `other` does not claim it, but two copies may write to the very same resource
-            _ => (is_copy && own.resource == other.resource)
-                .then(|| Overlap::Doubt(self.describe_unseparated(own, other))),
+        let both_claim = own.usage == Usage::Claims && other.usage == Usage::Claims;
+        let is_same_namespace = own.unit.namespace == other.unit.namespace;
+        if is_same_namespace && both_claim {
+            return self.judge_in_namespace(own, other);
         }
+        if is_same_namespace || self.allow_shared {
+            return None;
+        }
+        if both_claim {
+            return self.judge_claims(own, other, is_copy);
+        }
+        // a weaker use matters only if it reaches out of a namespace
+        let is_in_namespace = own.unit.namespace.is_some();
+        if !is_in_namespace {
+            return None;
+        }
+        if other.usage == Usage::Claims {
+            return self.judge_reference(own, other);
+        }
+        // for example, `db` and `staging--db` both get `/srv/db` as an argument
+        let copies_may_write =
+            is_copy && own.resource == other.resource && own.usage != Usage::Names;
+        copies_may_write.then(|| Overlap::Doubt(self.describe_unseparated(own, other)))
     }
 
     /// Judges two claims of units that are in the same namespace, or both in none.
     fn judge_in_namespace(&self, own: Use<'_>, other: Use<'_>) -> Option<Overlap> {
-        let both = |rest| self.both(own, other) + rest;
+        if self.set.is_none() || !self.are_certain(own, other) {
+            return None;
+        }
+        let both = |rest| self.describe_sharing(own, other) + rest;
         Some(match own.resource {
-            _ if self.set.is_none() || !self.are_certain(own, other) => {
-                return None;
-            }
             Resource::Container(_) if self.must_share_machine(own.unit, other.unit) => self.harm(
                 own,
                 other,
@@ -243,30 +261,14 @@ impl<'a> Boundary<'a> {
                 true
             }
             // the scheduler keeps declared ports apart
-            Resource::Port { number, .. }
-                if own
-                    .unit
-                    .requirements()
-                    .ports
-                    .iter()
-                    .any(|port| port.number == *number) =>
-            {
-                return None;
-            }
+            Resource::Port { number, .. } if declares_port(own.unit, *number) => return None,
             Resource::Port { .. } | Resource::Subnet(_) => false,
             Resource::Path(_) => (is_copy && own.resource == other.resource) || other.is_data(),
             // containers join `NAMES_NETWORK` without asking, and few use their names in it
             Resource::Host { network, .. } => {
-                network != NAMES_NETWORK
-                    && (is_copy
-                        || [own, other].iter().all(|tenant| {
-                            tenant
-                                .unit
-                                .file
-                                .read_options()
-                                .iter()
-                                .any(|option| option.name == "NetworkAlias")
-                        }))
+                let both_have_aliases =
+                    has_network_alias(own.unit) && has_network_alias(other.unit);
+                network != NAMES_NETWORK && (is_copy || both_have_aliases)
             }
             _ => true,
         };
@@ -315,7 +317,9 @@ impl<'a> Boundary<'a> {
             taken.retain(|machine| self.cluster.targets.get(other.name) == Some(machine));
         }
         let wanted = unit.machines(self.cluster);
-        !wanted.is_disjoint(&taken) && (unit.requirements().global || wanted.is_subset(&taken))
+        let may_meet = !wanted.is_disjoint(&taken);
+        // a global unit runs on all machines that it wants; any other needs only one that is free
+        may_meet && (unit.requirements().global || wanted.is_subset(&taken))
     }
 
     /// Whether both units do use the resource now, and their files do not keep them apart.
@@ -373,7 +377,7 @@ impl<'a> Boundary<'a> {
         )))
     }
 
-    fn both(&self, own: Use<'_>, other: Use<'_>) -> String {
+    fn describe_sharing(&self, own: Use<'_>, other: Use<'_>) -> String {
         let set = self
             .cluster
             .units
@@ -391,7 +395,7 @@ impl<'a> Boundary<'a> {
     fn describe_unseparated(&self, own: Use<'_>, other: Use<'_>) -> String {
         format!(
             "{}, which a namespace does not separate: {}, {}",
-            self.both(own, other),
+            self.describe_sharing(own, other),
             own.resource.remedy(),
             self.allow_shared_hint()
         )
@@ -434,17 +438,23 @@ impl<'a> Boundary<'a> {
                     .clone_from(&used.unit.footprint.networks);
             }
             self.add_mentions(&mut stored);
-            stored.footprint.resources.get(used.resource) < Some(&used.usage)
+            let stored_usage = stored.footprint.resources.get(used.resource);
+            stored_usage.is_none_or(|usage| *usage < used.usage)
         })
     }
 
     fn stored(&self, unit: &UnitName) -> Option<&'a UnitFile> {
-        Some(
-            &self
-                .cluster
-                .files
-                .get(&self.cluster.units.get(unit)?.hash)?
-                .file,
-        )
+        let hash = self.cluster.units.get(unit)?.hash;
+        Some(&self.cluster.files.get(&hash)?.file)
     }
+}
+
+fn declares_port(unit: &Tenant<'_>, number: u16) -> bool {
+    let requirements = unit.requirements();
+    requirements.ports.iter().any(|port| port.number == number)
+}
+
+fn has_network_alias(unit: &Tenant<'_>) -> bool {
+    let options = unit.file.read_options();
+    options.iter().any(|option| option.name == "NetworkAlias")
 }

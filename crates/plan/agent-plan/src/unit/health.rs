@@ -8,6 +8,9 @@
 //! ```
 //!
 //! A verdict is about one run of the unit. Each new run begins as starting, whoever has started it.
+//!
+//! A *strike* is a failure that counts for `RescheduleAfter=`. If web@1 keeps failing while its
+//! *peers* web@2 and web@3 are ready, it gets a strike. If all three fail, a move would not help.
 
 use std::time::Duration;
 
@@ -38,7 +41,7 @@ pub(crate) struct HealthState {
     output_since: Duration,
     /// The run that is being checked; none while the unit is not active.
     run: Option<Run>,
-    /// The number of runs so far.
+    /// The number of the latest run. Results of checks with another number are ignored.
     runs: u64,
     /// What an earlier agent has noted, until the status of the unit is known.
     inherited: Option<Health>,
@@ -64,7 +67,7 @@ enum Cause {
     Unknown,
     /// Its peers were ready after its latest check.
     Suspected,
-    /// A check has failed since.
+    /// The unit has failed another check while it was suspected.
     Own,
 }
 
@@ -189,8 +192,9 @@ impl HealthState {
             return;
         }
         let is_active = seen.current_state() == Some(ActiveState::Active);
-        let is_over = |run: &mut Run| !is_active || run.active_since != seen.since;
-        if self.run.take_if(is_over).is_some() {
+        let is_over = |run: &Run| !is_active || run.active_since != seen.since;
+        if self.run.as_ref().is_some_and(is_over) {
+            self.run = None;
             self.health.names.clear();
             self.set_status(HealthStatus::Starting, check, now);
         }
@@ -199,7 +203,8 @@ impl HealthState {
         }
         let inherited = self.inherited.take();
         // a unit whose restart is queued is still active with its previous run
-        if is_active && self.run.is_none() && (!seen.is_starting() || inherited.is_some()) {
+        let awaits_restart = seen.is_starting() && inherited.is_none();
+        if is_active && self.run.is_none() && !awaits_restart {
             self.set_status(HealthStatus::Starting, check, now);
             self.health.redirect.clear();
             self.runs += 1;
@@ -235,8 +240,10 @@ impl HealthState {
         if is_over {
             self.restart = Restart::None;
         }
-        let is_new = std::mem::replace(&mut self.may_restart, may_restart) != may_restart;
-        is_over || (is_new && matches!(self.restart, Restart::Due { .. }))
+        let is_due = matches!(self.restart, Restart::Due { .. });
+        let changes_recovering = is_due && self.may_restart != may_restart;
+        self.may_restart = may_restart;
+        is_over || changes_recovering
     }
 
     /// Takes the result of a check of the run with this number.
@@ -250,15 +257,17 @@ impl HealthState {
         let Some(run) = self.run.as_mut().filter(|_| number == self.runs) else {
             return;
         };
-        run.failures = match result {
-            Ok(()) => 0,
-            Err(_) => run.failures.saturating_add(1),
-        };
         if result.is_ok() {
-            self.is_unnoted |= std::mem::take(&mut self.health.unconfirmed);
-        }
-        if result.is_err() && self.cause == Cause::Suspected {
-            self.cause = Cause::Own;
+            run.failures = 0;
+            if self.health.unconfirmed {
+                self.health.unconfirmed = false;
+                self.is_unnoted = true;
+            }
+        } else {
+            run.failures = run.failures.saturating_add(1);
+            if self.cause == Cause::Suspected {
+                self.cause = Cause::Own;
+            }
         }
         let previous = self.health.status;
         let has_time_left = previous == HealthStatus::Starting && now.monotonic < run.ready_by;
@@ -299,6 +308,8 @@ impl HealthState {
         }
     }
 
+    /// Enters a status, and schedules or cancels the restart. A unit that has been ready for
+    /// [`HEALTHY_AFTER`] begins again with the shortest pause.
     fn set_status(&mut self, status: HealthStatus, check: &HealthCheck, now: Time) {
         if self.health.status == HealthStatus::Ready && now.monotonic >= self.since + HEALTHY_AFTER
         {
@@ -340,9 +351,10 @@ impl HealthState {
         let Restart::Due { at, is_counted } = &mut self.restart else {
             return false;
         };
-        if self.cause != Cause::Own || std::mem::replace(is_counted, true) {
+        if self.cause != Cause::Own || *is_counted {
             return false;
         }
+        *is_counted = true;
         self.strikes = self.strikes.saturating_add(1);
         if self.strikes >= limit {
             *at = now + MOVE_TIME;

@@ -19,11 +19,8 @@ pub fn withdrawn_credentials(
     step: &RolloutStep,
 ) -> Option<CredentialWithdrawal> {
     let (rollout, stored) = (step.rollout.as_ref()?, cluster.rollouts.get(&step.service)?);
-    let is_failure = rollout.failure.is_some() && stored.phase != Phase::Restoring;
-    // Act only on a new failure, and only for a rollout that belongs to no deployment. The ID of a
-    // deployment's rollout begins with the deployment's ID.
-    let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
-    if !is_failure || deployments.any(|deployment| rollout.id.starts_with(&*deployment.id)) {
+    let is_new_failure = rollout.failure.is_some() && stored.phase != Phase::Restoring;
+    if !is_new_failure || belongs_to_deployment(cluster, rollout) {
         return None;
     }
     let targets = rollout.targets.values();
@@ -36,21 +33,30 @@ pub fn withdrawn_credentials(
         return None;
     }
     // caches for each pair of versions whether they differ only in withdrawn values
-    let mut is_withdrawn: BTreeMap<(Hash, Hash), bool> = BTreeMap::new();
+    let mut cache: BTreeMap<(Hash, Hash), bool> = BTreeMap::new();
     let restore = |unit: &Unit| {
         let previous = unit.versions.as_ref()?.earlier.first()?.hash;
         let change = (previous, unit.hash);
-        let is_withdrawn = is_withdrawn.entry(change).or_insert_with(|| {
+        let is_withdrawn = *cache.entry(change).or_insert_with(|| {
             let new = new_values(cluster, change);
             !new.is_empty() && new.iter().all(|value| values.contains(value))
         });
-        is_withdrawn.then(|| restore_idle(cluster, unit, previous))?
+        if !is_withdrawn {
+            return None;
+        }
+        restore_idle(cluster, unit, previous)
     };
     let writes = cluster.units.values().filter_map(restore).collect();
     Some(CredentialWithdrawal {
         values: values.into_iter().collect(),
         writes,
     })
+}
+
+/// Whether a deployment has started the rollout, whose ID then begins with the deployment's ID.
+fn belongs_to_deployment(cluster: &Cluster, rollout: &Rollout) -> bool {
+    let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
+    deployments.any(|deployment| rollout.id.starts_with(&*deployment.id))
 }
 
 /// The values in which two versions differ; none if they differ in anything else.

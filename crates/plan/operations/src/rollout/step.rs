@@ -166,26 +166,29 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Gives a target another version, unless the step is full.
+    /// Gives a target another version, and sets its state. If the step already has
+    /// [`MAX_CHANGES`], a target that needs a write keeps both until a later step.
     pub(super) fn set_version(&mut self, id: &TargetId, version: Hash, state: Progress) {
         let (new_version, is_reached) = (self.new_version(version), self.is_reached(id));
         let Some(target) = self.rollout.targets.get_mut(id) else {
             return;
         };
         target.was_reached |= is_reached;
-        let from = std::mem::replace(&mut target.current, version);
+        let from = target.current;
         // The unit's record needs no write if the version stays, nor for a global unit, whose
         // machines get their versions from the rollout's record.
-        if id.machine.is_some() || from == version {
-            target.state = state;
+        let is_global = id.machine.is_some();
+        let needs_write = !is_global && from != version;
+        if needs_write && self.versions.len() >= MAX_CHANGES {
             return;
         }
-        if self.versions.len() >= MAX_CHANGES {
-            target.current = from;
-            return;
-        }
+        target.current = version;
         target.state = state;
-        let change = if version == target.from {
+        if !needs_write {
+            return;
+        }
+        let version_before_rollout = target.from;
+        let change = if version == version_before_rollout {
             VersionChange::Restore { from, to: version }
         } else {
             VersionChange::Replace {

@@ -68,8 +68,18 @@ impl Pass<'_> {
                 changed.extend(self.placements.machines_of(unit));
             }
         }
-        // follow the references back from each changed template, through other templates, to the
-        // units that use it, and add their machines
+        changed.extend(self.machines_using_templates(templates, cluster));
+        changed
+    }
+
+    /// The machines whose units refer to these templates, even indirectly. If `web` on m1 refers to
+    /// `alert@`, which refers to `mail@`, then m1 uses `mail@`.
+    fn machines_using_templates(
+        &self,
+        mut templates: Vec<UnitName>,
+        cluster: &Cluster,
+    ) -> BTreeSet<MachineKey> {
+        let mut machines = BTreeSet::new();
         let mut seen = BTreeSet::new();
         while let Some(template) = templates.pop() {
             let Some(users) = cluster.template_users.get(&template) else {
@@ -81,12 +91,12 @@ impl Pass<'_> {
             for user in users {
                 if user.is_template() {
                     templates.push(user.clone());
-                } else if let Some(unit) = units.find(user.as_str()) {
-                    changed.extend(self.placements.machines_of(unit));
+                } else if let Some(unit) = self.snapshot.units.find(user.as_str()) {
+                    machines.extend(self.placements.machines_of(unit));
                 }
             }
         }
-        changed
+        machines
     }
 
     fn change_templates_on(
@@ -178,11 +188,11 @@ impl Pass<'_> {
         parsed: &mut ParsedReferences,
     ) -> Vec<TemplateReference> {
         let entry = &self.snapshot.units[unit];
-        let is_latest =
-            entry.requirements().is_some() && !self.snapshot.rollout_versions.contains_key(&unit);
-        if is_latest {
-            let requirements = entry.requirements();
-            return requirements.map_or(Vec::new(), |requirements| requirements.templates.clone());
+        // outside of a rollout, every machine has the latest file, which is already parsed
+        if let Some(latest) = entry.requirements()
+            && !self.snapshot.rollout_versions.contains_key(&unit)
+        {
+            return latest.templates.clone();
         }
         let Some(Assignment { hash, .. }) = self.assignment(unit, machine) else {
             return Vec::new();

@@ -83,16 +83,21 @@ impl Pass<'_> {
     fn claimable(&self, unit: &Unit, assignment: Assignment, machine: MachineKey) -> Assignment {
         let requirements = unit.requirements();
         let is_fenced = requirements.is_some_and(|requirements| requirements.fence);
-        let requests = match &self.snapshot.machines[machine].member {
-            _ if !is_fenced => return assignment,
+        if !is_fenced {
+            return assignment;
+        }
+        let (start_request, order) = match &self.snapshot.machines[machine].member {
             Some(member) if member.protocols.include(START_AGAIN) => return assignment,
-            Some(_) => None,
-            // a lost machine keeps what it has
-            None => unit.assignment(machine),
+            Some(_) => (0, None),
+            // the release of a lost machine is unknown, so its assignment keeps these fields
+            None => match unit.assignment(machine) {
+                Some(recorded) => (recorded.start_request, recorded.order),
+                None => (0, None),
+            },
         };
         Assignment {
-            start_request: requests.map_or(0, |requests| requests.start_request),
-            order: requests.and_then(|requests| requests.order),
+            start_request,
+            order,
             ..assignment
         }
     }
@@ -156,14 +161,14 @@ impl<'a> UnitDiff<'a> {
             .unit
             .assigned_target()
             .is_some_and(|target| !is_placed(target));
-        let has_target = self.unit.target.is_some() && !leaves_target;
-        left.map(|machine| self.unassign(machine, self.eviction_reason(machine)))
-            .chain(
-                placed
-                    .into_iter()
-                    .filter_map(|machine| self.assign(machine)),
-            )
-            .chain(has_target.then(|| self.clear_target()))
+        let must_clear_target = self.unit.target.is_some() && !leaves_target;
+        let removals = left.map(|machine| self.unassign(machine, self.eviction_reason(machine)));
+        let assignments = placed
+            .into_iter()
+            .filter_map(|machine| self.assign(machine));
+        removals
+            .chain(assignments)
+            .chain(must_clear_target.then(|| self.clear_target()))
             .collect()
     }
 

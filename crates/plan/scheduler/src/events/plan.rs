@@ -16,9 +16,9 @@ use crate::Plan;
 pub struct PlanEvents<'a> {
     cluster: &'a Cluster,
     plan: &'a Plan,
-    /// Changes whose events are recorded with an earlier change, by the index of that change.
-    early_changes: BTreeMap<usize, Vec<usize>>,
-    /// The indices of all changes whose events are recorded with an earlier change.
+    /// Maps the index of the first move off a lost machine to the index of its later `MarkLost`.
+    losses_by_first_move: BTreeMap<usize, Vec<usize>>,
+    /// The indices of these `MarkLost` changes, which must not record their events again.
     recorded_early: BTreeSet<usize>,
     /// The event that a mass failure begins or ends, with the index of the change that causes it.
     mass_failure: Option<(usize, Event)>,
@@ -28,24 +28,32 @@ impl<'a> PlanEvents<'a> {
     /// Prepares the events of a plan for this cluster.
     ///
     /// A machine is reported as lost with the first unit that is moved off it, even if the plan
-    /// records the loss later.
+    /// records the loss later. If change 0 moves `web` off m1 and change 5 marks m1 as lost, change
+    /// 0 has the events "m1 lost" and "web moved", in that order.
     pub fn new(cluster: &'a Cluster, plan: &'a Plan) -> Self {
-        let mut early_changes: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        let mut losses_by_first_move: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (first_move, mark_lost) in moves_before_mark_lost(plan) {
-            early_changes.entry(first_move).or_default().push(mark_lost);
+            losses_by_first_move
+                .entry(first_move)
+                .or_default()
+                .push(mark_lost);
         }
         PlanEvents {
             cluster,
             plan,
-            recorded_early: early_changes.values().flatten().copied().collect(),
-            early_changes,
+            recorded_early: losses_by_first_move.values().flatten().copied().collect(),
+            losses_by_first_move,
             mass_failure: mass_failure_event(cluster, plan),
         }
     }
 
     /// The events to record with the change at this index of [`Plan::changes`].
     pub fn for_change(&self, index: usize) -> Vec<Event> {
-        let mut indices = self.early_changes.get(&index).cloned().unwrap_or_default();
+        let mut indices = self
+            .losses_by_first_move
+            .get(&index)
+            .cloned()
+            .unwrap_or_default();
         if !self.recorded_early.contains(&index) {
             indices.push(index);
         }
@@ -164,17 +172,20 @@ fn data_event(cluster: &Cluster, change: &Change) -> Option<Event> {
     let requirements = cluster.units.get(unit)?.requirements.as_ref()?;
     let is_common = requirements.volumes.as_ref()?.is_common_to_instances;
     let left = requirements.local_volumes().iter().filter_map(|name| {
+        // a managed volume follows its unit
+        if cluster.volumes.managed(name).is_some() {
+            return None;
+        }
         let machines_with_data = match change {
-            // a managed volume follows its unit
-            _ if cluster.volumes.managed(name).is_some() => return None,
             Change::Move { from, .. } => vec![from],
             // the last user may have been another instance of the template
             _ if is_common => return None,
             _ => cluster.volumes.last_used_on(name),
         };
-        let machine = machines_with_data
-            .first()
-            .filter(|_| !machines_with_data.contains(&to))?;
+        if machines_with_data.contains(&to) {
+            return None;
+        }
+        let machine = machines_with_data.first()?;
         Some(format!("{name} stays on machine {}", machine.short()))
     });
     let left = Vec::from_iter(left).join(", ");
@@ -212,12 +223,14 @@ fn lost_event(cluster: &Cluster, machine: &MachineId, record: &LostMachine) -> O
         EventKind::MachineLost
     };
     let grace = describe_grace(cluster, machine, record);
-    let reason = match (record.announced, grace, record.mass_failure) {
-        (true, Some(grace), _) => grace,
-        (true, None, _) => "its units are moved to other machines".to_owned(),
-        (false, Some(grace), _) => format!("lease expired; {grace}"),
-        (false, None, true) => "lease expired, together with many others".to_owned(),
-        (false, None, false) => "lease expired".to_owned(),
+    let reason = if record.announced {
+        grace.unwrap_or_else(|| "its units are moved to other machines".to_owned())
+    } else if let Some(grace) = grace {
+        format!("lease expired; {grace}")
+    } else if record.mass_failure {
+        "lease expired, together with many others".to_owned()
+    } else {
+        "lease expired".to_owned()
     };
     Some(Event::new(kind).on_machine(machine).with_reason(reason))
 }

@@ -32,6 +32,7 @@ pub fn fill_from_stored(
 fn fill_once(file: &UnitFile, stored: &UnitFile, is_known: &impl Fn(&str) -> bool) -> UnitFile {
     let mut candidates: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for option in file.options() {
+        // a stored line that the file has literally cannot stem from a line with a placeholder
         let earlier = stored
             .section(&option.section)
             .filter(|earlier| earlier.name == option.name && !file.options().contains(earlier));
@@ -70,7 +71,8 @@ fn places<'a>(text: &'a str, is_known: &impl Fn(&str) -> bool) -> Vec<Place<'a>>
     found.collect()
 }
 
-/// The text around a placeholder: the rest of its word, and one more word on each side.
+/// The text around a placeholder: the rest of its word, and one more word on each side. In
+/// `app -v -p {{pw}} -q -x`, `before` is `" -p "` and `after` is `" -q "`.
 struct Context<'a> {
     before: &'a str,
     begins_line: bool,
@@ -107,32 +109,44 @@ impl<'a> Context<'a> {
 
     /// Returns the text that a stored `line` has between this context's `before` and `after`.
     fn value_in<'l>(&self, line: &'l str) -> Option<&'l str> {
-        let rest = if self.begins_line {
-            line.strip_prefix(self.before)?
-        } else {
-            let (_, rest) = line
-                .split_once(self.before)
-                .filter(|_| line.matches(self.before).count() == 1)?;
-            rest
-        };
-        let up_to_context = if self.ends_line {
-            rest.strip_suffix(self.after)
-        } else {
-            rest.split_once(self.after)
-                .filter(|_| !self.after.is_empty())
-                .map(|(value, _)| value)
-        };
-        // the new line may have gained words, so that the value is the last word of the stored one
-        let last_word = || {
-            let rest_of_word = self.after.split_once(' ')?.0;
-            rest.strip_suffix(rest_of_word)
-                .filter(|value| !value.contains(' '))
-        };
+        let rest = self.skip_to_value(line)?;
+        let value = self
+            .cut_after_value(rest)
+            .or_else(|| self.last_word(rest))?;
         // a value such as `secret --verbose` includes an argument that the new line has dropped
-        let has_dropped_argument = |value: &str| self.before.contains(' ') && value.contains(" -");
-        up_to_context
-            .or_else(last_word)
-            .filter(|value| !has_dropped_argument(value))
+        let has_dropped_argument = self.before.contains(' ') && value.contains(" -");
+        (!has_dropped_argument).then_some(value)
+    }
+
+    /// Returns the text that follows `before`; none if `before` is missing or ambiguous.
+    fn skip_to_value<'l>(&self, line: &'l str) -> Option<&'l str> {
+        if self.begins_line {
+            return line.strip_prefix(self.before);
+        }
+        if line.matches(self.before).count() != 1 {
+            return None;
+        }
+        line.split_once(self.before).map(|(_, rest)| rest)
+    }
+
+    /// Returns the text that precedes `after`.
+    fn cut_after_value<'l>(&self, rest: &'l str) -> Option<&'l str> {
+        if self.ends_line {
+            return rest.strip_suffix(self.after);
+        }
+        // in `{{a}}{{b}}`, nothing shows where the first value ends
+        if self.after.is_empty() {
+            return None;
+        }
+        rest.split_once(self.after).map(|(value, _)| value)
+    }
+
+    /// Returns the value if it is in the last word of the stored line, and the new line has gained
+    /// words: `-p secret` has become `-p {{pw}} -q`.
+    fn last_word<'l>(&self, rest: &'l str) -> Option<&'l str> {
+        let (rest_of_word, _) = self.after.split_once(' ')?;
+        rest.strip_suffix(rest_of_word)
+            .filter(|value| !value.contains(' '))
     }
 }
 

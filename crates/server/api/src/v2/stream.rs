@@ -43,29 +43,33 @@ pub(super) fn follow<T: 'static>(
     revision: i64,
     look: impl FnMut(&mut Snapshot) -> ControlFlow<Encoded<T>, Encoded<T>> + Send + 'static,
 ) -> Lines<T> {
-    let lines = stream::unfold(
-        Some((api.mirror.get(), look, None)),
-        move |state| async move {
-            let (mut mirror, mut look, rest) = state?;
-            match rest {
-                None => mirror.wait_for_revision(revision).await,
-                Some(rest) => {
-                    sleep(rest).await;
-                    mirror.changed().await.ok()?;
-                }
+    // the state becomes `None` after `Break`
+    let first_pause = None;
+    let first_state = Some((api.mirror.get(), look, first_pause));
+    let lines = stream::unfold(first_state, move |state| async move {
+        let (mut mirror, mut look, pause) = state?;
+        match pause {
+            None => mirror.wait_for_revision(revision).await,
+            Some(pause) => {
+                sleep(pause).await;
+                mirror.changed().await.ok()?;
             }
-            let query = mirror.query(move |snapshot| {
-                let started = Instant::now();
-                (look(snapshot), look, started.elapsed() * 4)
-            });
-            Some(match query.await.ok()? {
-                (ControlFlow::Continue(lines), look, rest) => {
-                    (lines, Some((mirror, look, Some(rest))))
-                }
-                (ControlFlow::Break(lines), ..) => (lines, None),
-            })
-        },
-    );
+        }
+        // the query runs in the mirror's task, so it takes `look` along and hands it back
+        let query = mirror.query(move |snapshot| {
+            let started = Instant::now();
+            let flow = look(snapshot);
+            (flow, look, started.elapsed())
+        });
+        let (flow, look, elapsed) = query.await.ok()?;
+        match flow {
+            ControlFlow::Continue(lines) => {
+                let next_state = Some((mirror, look, Some(elapsed * 4)));
+                Some((lines, next_state))
+            }
+            ControlFlow::Break(lines) => Some((lines, None)),
+        }
+    });
     let lines = lines.filter(|encoded| std::future::ready(!encoded.bytes.is_empty()));
     streaming_response(lines.boxed(), api.closing.clone())
 }

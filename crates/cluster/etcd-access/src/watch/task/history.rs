@@ -15,7 +15,7 @@ use crate::{Error, KeyChange, Range, txn_records};
 
 impl WatchTask {
     /// Verifies, once the server has accepted the watch, that it has the history that was delivered
-    /// so far.
+    /// so far. Returns why the stream must end, or `None` if it may continue.
     pub(super) async fn handle_created(
         &mut self,
         server_revision: i64,
@@ -33,12 +33,15 @@ impl WatchTask {
         }
         let known_revision = self.next_revision - 1;
         let is_behind = server_revision < known_revision;
-        let has_same_history = if self.is_unverified && !is_behind {
+        let has_same_history = if is_behind {
+            Ok(false)
+        } else if self.is_unverified {
             self.has_same_history().await
         } else {
-            Ok(!is_behind)
+            Ok(true)
         };
         match has_same_history {
+            // a small range is listed after every disconnect; its check only detects rollbacks
             Ok(true) if self.is_unverified && self.relist == Relist::AfterDisconnect => {
                 return Some(StreamEnd::RelistNeeded);
             }

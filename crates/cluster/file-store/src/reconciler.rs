@@ -130,7 +130,8 @@ impl Contents {
                 self.on_disk(|store| store.scrub()).await;
             }
             let found = self.usage().damaged;
-            if std::mem::replace(&mut damaged, found) != found {
+            if found != damaged {
+                damaged = found;
                 self.0.wake.notify_one();
             }
         }
@@ -243,16 +244,18 @@ impl Reconciler {
 
     fn start_fetches(&mut self, manifests: &BTreeSet<Digest>) {
         for (manifest, tracked) in &mut self.manifests {
-            tracked.failure.take_if(|_| !manifests.contains(manifest));
+            if !manifests.contains(manifest) {
+                tracked.failure = None;
+            }
         }
         for &manifest in manifests {
             let Some(tracked) = self.manifests.get_mut(&manifest) else {
                 continue;
             };
-            let mut failure = tracked.failure.iter();
-            let is_due = tracked.fetching.is_none()
-                && failure.all(|failure| failure.at.elapsed() >= INTERVAL);
-            if !is_due || self.fetches.len() >= MAX_FETCHES {
+            let is_running = tracked.fetching.is_some();
+            let failure = tracked.failure.as_ref();
+            let has_just_failed = failure.is_some_and(|failure| failure.at.elapsed() < INTERVAL);
+            if is_running || has_just_failed || self.fetches.len() >= MAX_FETCHES {
                 continue;
             }
             tracked.fetching = Some(self.contents.usage().bytes);

@@ -1,10 +1,12 @@
 //! Which running fleetd is the member, if several have its certificate.
 //!
-//! A copy of a member's disk has its machine ID, its key and its vote. Each fleetd process therefore
-//! has a random ID, the *instance*, which members exchange in the [`greeting`](super::greeting) of
-//! every connection. A member talks to one instance of each machine. A new instance is admitted unless
-//! another one answers at the machine's published address, or where the previous instance was.
-//! Otherwise it is a copy, and stays out until an operator runs `fleetctl cluster join` there.
+//! A *copy* is a machine cloned from a member's disk, with its machine ID, its key and its vote.
+//! Each fleetd process therefore has a random ID, the *instance*, which members exchange in the
+//! [`greeting`](super::greeting) of every connection. A member talks to one instance of each machine.
+//!
+//! For example, a new instance of m2 connects from a new address. If another instance still answers
+//! at m2's published or previous address, the new one is a copy. It stays out until an operator runs
+//! `fleetctl cluster join` there. If no other instance answers, m2 has moved, and is admitted.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -89,6 +91,7 @@ impl Instances {
         if !is_known && !addresses.contains(&instance.address) {
             for address in addresses {
                 match ask(address.clone()).await {
+                    // the same process answers there, so the machine has two addresses
                     Some(id) if id == instance.id => break,
                     Some(_) => return Err(address),
                     None => {}
@@ -103,10 +106,11 @@ impl Instances {
         let mut admitted = self.admitted.lock();
         let replaced = match admitted.remove(machine) {
             Some((previous, replaced)) if previous.id == instance.id => replaced,
-            previous => {
-                previous.inspect(|(_, replaced)| replaced.cancel());
+            Some((_, replaced)) => {
+                replaced.cancel();
                 CancellationToken::new()
             }
+            None => CancellationToken::new(),
         };
         admitted.insert(machine.clone(), (instance, replaced.clone()));
         Ok(replaced)

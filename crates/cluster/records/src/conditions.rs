@@ -27,17 +27,22 @@ impl OwnConditions {
     /// Notes the result of a check. It is published if its status or its reason has changed.
     pub fn set(&self, subject: Subject, mut condition: Condition) {
         self.found.send_if_modified(|all| {
-            // `since` stays while the status does; `true_until` is when a condition that is not
-            // true last stopped being true
-            let lasting = all
-                .get(&subject)
-                .filter(|known| known.status == condition.status);
-            condition.since = lasting.map_or(os::time::unix_time().as_secs(), |known| known.since);
-            condition.true_until = match all.get(&subject).filter(|_| !condition.is_true()) {
-                Some(known) if known.is_true() => condition.since,
-                known => known.map_or(0, |known| known.true_until),
+            let known = all.get(&subject);
+            condition.since = match known {
+                Some(known) if known.status == condition.status => known.since,
+                _ => os::time::unix_time().as_secs(),
             };
-            all.insert(subject, condition.clone()) != Some(condition)
+            // A true condition that turns false at 10:00 and unknown at 11:00 was true until 10:00.
+            // The time is 0 while the condition is true, and if it never was.
+            condition.true_until = match known {
+                _ if condition.is_true() => 0,
+                Some(known) if known.is_true() => condition.since,
+                Some(known) => known.true_until,
+                None => 0,
+            };
+            let has_changed = known != Some(&condition);
+            all.insert(subject, condition);
+            has_changed
         });
     }
 

@@ -172,7 +172,7 @@ impl Shared {
         let Err(Stopped(mut end)) = match options.as_ref().zip(cluster) {
             Some((options, cluster)) => {
                 let shared = &*self;
-                Changes {
+                Transitions {
                     shared,
                     options,
                     cluster,
@@ -247,14 +247,14 @@ enum EndOfCopy {
 /// may learn of a new certificate a moment late.
 const REMOVAL_CONFIRMATION: Duration = Duration::from_secs(20);
 
-/// The changes of a member of a cluster.
-struct Changes<'a> {
+/// Takes a member of a cluster from client to copy and back, until the store stops.
+struct Transitions<'a> {
     shared: &'a Shared,
     options: &'a Options,
     cluster: &'a ClusterOptions,
 }
 
-impl Changes<'_> {
+impl Transitions<'_> {
     async fn follow(&self) -> Result<Infallible, Stopped> {
         loop {
             let server = self.shared.parts.borrow().server();
@@ -266,8 +266,11 @@ impl Changes<'_> {
                             () = removed(&replica) => EndOfCopy::Removed,
                         }
                     };
-                    match self.keep(&replica, end).await? {
-                        _ if self.shared.is_replacing.load(Ordering::Relaxed) => {}
+                    let end = self.wait_with_copy(&replica, end).await?;
+                    if self.shared.is_replacing.load(Ordering::Relaxed) {
+                        continue;
+                    }
+                    match end {
                         EndOfCopy::Dismissed => self.give_up_copy(replica).await?,
                         EndOfCopy::Removed => {
                             tracing::warn!(
@@ -289,7 +292,7 @@ impl Changes<'_> {
 
     /// Waits for `event` while this member has a copy. If the cluster turns out to continue without
     /// that copy, reports it in `left_behind`, and waits only for the store to stop.
-    async fn keep<T>(
+    async fn wait_with_copy<T>(
         &self,
         replica: &Replica,
         event: impl Future<Output = T>,
@@ -307,7 +310,7 @@ impl Changes<'_> {
         self.shared.wait(event_or_end).await
     }
 
-    /// Registers with the member `host`, and receives a copy.
+    /// Registers with the inviting member, whose name and address are in `host`, and receives a copy.
     async fn take_copy(&self, client: Arc<Client>, host: (&str, &str)) -> Result<(), Stopped> {
         let (shared, options) = (self.shared, self.options);
         // test the disk first, because the cluster counts on the copy once it is registered
@@ -341,11 +344,11 @@ impl Changes<'_> {
         // the copy has caught up when a linearizable read succeeds
         let is_complete = async {
             while replica.node.linearize().await.is_err() {
-                // a copy that has stopped fails at once, and `keep` must notice its end
+                // a copy that has stopped fails at once, and `wait_with_copy` must notice its end
                 tokio::task::yield_now().await;
             }
         };
-        self.keep(&replica, is_complete).await?;
+        self.wait_with_copy(&replica, is_complete).await?;
         tracing::info!("this machine has a copy of the store now");
         self.end_client(replica, &client).await;
         Ok(())
@@ -385,6 +388,7 @@ impl Changes<'_> {
             .await;
         if !matches!(attached, Ok(Ok(_))) {
             self.end_client(replica, &client).await;
+            // only `Stopped` is an error; after a timeout, the member continues as a standby
             return attached.map(drop);
         }
         shared.set_parts(Parts::Both(replica.clone(), Arc::clone(&client)));
@@ -418,8 +422,8 @@ impl Changes<'_> {
 
     /// Continues with the copy alone.
     async fn end_client(&self, replica: Replica, client: &Client) {
-        let has_answered = matches!(*self.shared.parts.borrow(), Parts::Both(..));
-        if has_answered {
+        let is_client_serving = matches!(*self.shared.parts.borrow(), Parts::Both(..));
+        if is_client_serving {
             self.shared.set_parts(Parts::Copy(replica));
         }
         client.closing.cancel();

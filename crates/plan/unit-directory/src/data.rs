@@ -24,29 +24,29 @@ fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements
     cluster.units.get(unit)?.requirements.as_deref()
 }
 
+/// The volumes of a stored unit whose data matters: none for `VolumeMode=scratch` or a template.
+fn data_volumes<'a>(cluster: &'a Cluster, unit: &UnitName) -> &'a [VolumeName] {
+    match present(cluster, unit).and_then(|requirements| requirements.volumes.as_deref()) {
+        Some(volumes) if volumes.mode != volume::VolumeMode::Scratch && !unit.is_template() => {
+            &volumes.names
+        }
+        _ => &[],
+    }
+}
+
 /// Returns the lines that tell the operator which data an undo restores, and which it does not.
 pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning> {
     if request.restores.is_empty() {
         // mention `--with-data` only if the same undo would be accepted with it
         let has_backup = request.clone().with_data(cluster).is_ok();
-        let note = |number| {
-            format!("The data stays as it is; \"--to {number} --with-data\" returns it too")
+        return match request.undoes {
+            Some(number) if has_backup => vec![Warning::note(format!(
+                "The data stays as it is; \"--to {number} --with-data\" returns it too"
+            ))],
+            _ => Vec::new(),
         };
-        return Vec::from_iter(
-            request
-                .undoes
-                .filter(|_| has_backup)
-                .map(note)
-                .map(Warning::note),
-        );
     }
-    let volumes = |unit: &UnitName| {
-        let volumes =
-            present(cluster, unit).and_then(|requirements| requirements.volumes.as_deref());
-        let kept = volumes
-            .filter(|volumes| volumes.mode != volume::VolumeMode::Scratch && !unit.is_template());
-        kept.into_iter().flat_map(|volumes| &volumes.names)
-    };
+    let volumes = |unit: &UnitName| data_volumes(cluster, unit);
     let restored = BTreeSet::from_iter(
         request
             .restores
@@ -121,26 +121,9 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
         let service = name.template().unwrap_or_else(|| name.clone());
         let had_same_volumes = present(cluster, name)
             .is_some_and(|stored| stored.local_volumes() == requirements.local_volumes());
-        let can_move = !requirements.sticky
-            && requirements.machine_id.is_none()
-            && requirements.peers.is_empty();
-        let local = Vec::from_iter(
-            requirements
-                .local_volumes()
-                .iter()
-                .filter(|name| !managed.contains(*name)),
-        );
         // warn only about new or changed volumes, and not at every deployment
-        if can_move && !had_same_volumes && !local.is_empty() {
-            let place = if service == *name {
-                format!(" in {}", volume::list(local))
-            } else {
-                String::new()
-            };
-            warnings.insert(WarningKind::LocalData.says(format!(
-                "{service} leaves its data{place} behind when it moves; set VolumeMode=follow or \
-                 replicate in [X-Fleet], or scratch if that does not matter"
-            )));
+        if !had_same_volumes {
+            warnings.extend(left_behind_by_move(name, &service, &requirements, &managed));
         }
         warnings.extend(overruled_options(&service, &unit.file, &requirements));
         warnings.extend(shorter_lifetime(&requirements, cluster));
@@ -156,6 +139,33 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
         .filter(|unit| unit.action != Action::Unchanged);
     warnings.extend(changing.flat_map(|unit| given_up(&unit.name, &wanted, cluster)));
     warnings.into_iter().collect()
+}
+
+/// Warns if a unit may move without its volumes. `managed` has the volumes to which any unit of the
+/// directory gives `VolumeMode=follow` or `replicate`.
+fn left_behind_by_move(
+    unit: &UnitName,
+    service: &UnitName,
+    requirements: &Requirements,
+    managed: &BTreeSet<VolumeName>,
+) -> Option<Warning> {
+    let can_move =
+        !requirements.sticky && requirements.machine_id.is_none() && requirements.peers.is_empty();
+    let local = requirements.local_volumes().iter();
+    let local = Vec::from_iter(local.filter(|name| !managed.contains(*name)));
+    if !can_move || local.is_empty() {
+        return None;
+    }
+    // without their paths, all instances of a template share one warning
+    let place = if service == unit {
+        format!(" in {}", volume::list(local))
+    } else {
+        String::new()
+    };
+    Some(WarningKind::LocalData.says(format!(
+        "{service} leaves its data{place} behind when it moves; set VolumeMode=follow or \
+         replicate in [X-Fleet], or scratch if that does not matter"
+    )))
 }
 
 /// Warns if a new `VolumeKeepReplacedSec=` applies to data that is set aside already.
@@ -215,10 +225,7 @@ fn written_files(file: &UnitFile) -> impl Iterator<Item = String> {
 /// Warns of each volume of a stored unit that no unit of the directory uses any more, for example
 /// after a rename. `wanted` has the volumes of the directory's units.
 fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -> Vec<Warning> {
-    let volumes = present(cluster, unit).and_then(|requirements| requirements.volumes.as_deref());
-    let volumes = volumes
-        .filter(|volumes| volumes.mode != volume::VolumeMode::Scratch && !unit.is_template());
-    let names = volumes.iter().flat_map(|volumes| &volumes.names);
+    let names = data_volumes(cluster, unit).iter();
     let unwanted = names.filter(|name| !wanted.iter().any(|outer| name.is_within(outer)));
     let warning = |name: &VolumeName| {
         let holder = cluster.volumes.managed(name).map(|record| &record.machine);

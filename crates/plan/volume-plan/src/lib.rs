@@ -73,6 +73,9 @@ pub fn plan(situation: &Situation<'_>) -> Plan {
 
 /// Takes a noted claim to its end: writes the record, and then installs the directory. Gives the
 /// claim up if it can no longer succeed, as when another machine was faster.
+///
+/// For example, m2 and m3 both claim generation 5, and m2 writes the record first. m2 then finds
+/// its claim in the record, and installs. m3 finds generation 5 taken, and gives up.
 fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
     let Situation {
         machine, record, ..
@@ -89,56 +92,63 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
         claim.source,
         Source::Replica { .. } | Source::Subvolume { .. }
     );
-    match record {
-        _ if needs_image && situation.image.is_none() => Plan::new(waiting, give_up),
+    if needs_image && situation.image.is_none() {
+        return Plan::new(waiting, give_up);
+    }
+    let step = match record {
         // the claim has succeeded: the record names it
         Some(record) if record.machine == *machine && Stamp::of(record) == claim.stamp => {
-            if claim.source == Source::InPlace {
-                Plan::new(waiting, Step::Install(claim))
-            } else {
-                situation.when_down(revoked, Step::Install(claim))
-            }
+            Step::Install(claim)
         }
         // the generation is taken, or the record belongs to data of another origin
-        Some(record) if !claim.stamp.is_after(record) => Plan::new(waiting, give_up),
+        Some(record) if !claim.stamp.is_after(record) => return Plan::new(waiting, give_up),
         // confirm a failover before writing it: the holder may have returned since the claim was
         // noted, and written for hours
-        Some(record) if claim.reason == Reason::Failover && !is_successor(record) => Plan {
-            access: Some(waiting),
-            step: (*situation.succession != Succession::Unknown).then_some(give_up),
-        },
-        // the claim can still succeed: write the record
-        _ => {
-            let mut next =
-                situation.record_for(claim.stamp.with_all_writes(claim.branch), claim.base);
-            next.is_copy = claim.reason == Reason::Copy;
-            if claim.reason != Reason::Choice {
-                next.in_sync = record.and_then(|previous| in_sync::inherit(previous, &next));
-            }
-            match (claim.reason, record) {
-                (Reason::Failover, Some(previous)) if !previous.is_complete(claim.base) => {
-                    let (holder, time) = (previous.machine.clone(), situation.now.as_secs());
-                    next.lost_writes.insert(holder, time);
-                }
-                // an operator has chosen the data
-                (Reason::Choice, _) if claim.source != Source::InPlace => next.lost_writes.clear(),
-                _ => {}
-            }
-            if claim.source == Source::Restored {
-                // start without replicas: none has a snapshot of the restored data, and their
-                // machines may be gone for good
-                next.size = None;
-                next.replicas.clear();
-            }
-            if claim.source == Source::InPlace {
-                Plan::new(waiting, Step::Write(next))
-            } else {
-                // stop the units first, so that the present generation stays valid, and replicated,
-                // for as long as units write to it
-                situation.when_down(revoked, Step::Write(next))
-            }
+        Some(record) if claim.reason == Reason::Failover && !is_successor(record) => {
+            // a machine that cannot read the present records keeps its claim, and waits
+            let is_refuted = *situation.succession != Succession::Unknown;
+            return Plan {
+                access: Some(waiting),
+                step: is_refuted.then_some(give_up),
+            };
         }
+        // the claim can still succeed
+        _ => Step::Write(record_for_claim(situation, claim)),
+    };
+    if claim.source == Source::InPlace {
+        Plan::new(waiting, step)
+    } else {
+        // Other data replaces the directory. The units stop even before the record is written, so
+        // that the present generation stays valid, and replicated, for as long as they write to it.
+        situation.when_down(revoked, step)
     }
+}
+
+/// Returns the record whose write makes a claim succeed.
+fn record_for_claim(situation: &Situation<'_>, claim: Claim) -> VolumeRecord {
+    let previous = situation.record;
+    let mut next = situation.record_for(claim.stamp.with_all_writes(claim.branch), claim.base);
+    next.is_copy = claim.reason == Reason::Copy;
+    if matches!(claim.reason, Reason::Copy | Reason::Failover) {
+        next.in_sync = previous.and_then(|previous| in_sync::inherit(previous, &next));
+    }
+    match (claim.reason, previous) {
+        // the replica may lack the last writes of the lost holder, so the operator is warned
+        (Reason::Failover, Some(previous)) if !previous.is_complete(claim.base) => {
+            let (holder, time) = (previous.machine.clone(), situation.now.as_secs());
+            next.lost_writes.insert(holder, time);
+        }
+        // an operator has chosen other data, which ends these warnings
+        (Reason::Choice, _) if claim.source != Source::InPlace => next.lost_writes.clear(),
+        _ => {}
+    }
+    if claim.source == Source::Restored {
+        // start without replicas: none has a snapshot of the restored data, and their machines may
+        // be gone for good
+        next.size = None;
+        next.replicas.clear();
+    }
+    next
 }
 
 impl Situation<'_> {

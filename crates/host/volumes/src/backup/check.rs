@@ -69,6 +69,29 @@ struct Checked {
     to_inspect: Option<Repository>,
 }
 
+impl Checked {
+    /// Enters the outcome of a finished inspection in `result`. If it could not run, the next
+    /// search becomes due soon, which starts another inspection.
+    fn collect_inspection(&mut self, result: &mut BackupCheck, now: Instant) {
+        let Some(running) = &mut self.inspection else {
+            return;
+        };
+        let Ok(outcome) = running.reports.try_recv() else {
+            return;
+        };
+        self.inspection = None;
+        let Ok(mut reports) = outcome else {
+            self.expires = now + ROUND_INTERVAL;
+            return;
+        };
+        match reports.pop() {
+            // keep the first report of damage, because restic names another file each time
+            Some(Report::Damage(error)) => _ = result.damage.get_or_insert(error),
+            _ => result.damage = None,
+        }
+    }
+}
+
 /// A run of `restic check`, which ends when this is dropped.
 struct Inspection {
     reports: oneshot::Receiver<Result<Vec<Report>>>,
@@ -114,14 +137,17 @@ impl Volumes {
                 checks.push(async move {
                     if let Err(error) = self.check_if_due(&unit, &mut checked, is_forced).await {
                         tracing::debug!(%unit, %error, "cannot read the records about a backup");
-                        checked.take_if(|last| is_forced || last.expires <= Instant::now());
-                        if checked.is_none() {
+                        let is_outdated =
+                            |last: &Checked| is_forced || last.expires <= Instant::now();
+                        if checked.as_ref().is_none_or(is_outdated) {
+                            checked = None;
                             self.withdraw_success(&unit);
                         }
                     }
                     (unit, checked)
                 });
             }
+            // only the units whose volumes have left this machine are still in `known`
             for departed in known.into_keys() {
                 self.registry
                     .own_conditions()
@@ -187,10 +213,11 @@ impl Volumes {
                 .await;
         }
         let (inputs, keepers) = self.read_inputs(&record).await?;
-        if checked
-            .take_if(|last| last.inputs.target != inputs.target)
-            .is_some()
-        {
+        let has_new_target = checked
+            .as_ref()
+            .is_some_and(|last| last.inputs.target != inputs.target);
+        if has_new_target {
+            *checked = None;
             self.withdraw_success(unit);
         }
         let (mut result, now) = (record.check.clone(), Instant::now());
@@ -204,19 +231,9 @@ impl Volumes {
         });
         let is_due = last.inputs != inputs || last.expires <= now;
         last.inputs = inputs;
-        let inspected = last
-            .inspection
-            .as_mut()
-            .and_then(|running| running.reports.try_recv().ok());
-        last.inspection.take_if(|_| inspected.is_some());
-        match inspected.map(|reports| reports.map(|mut all| all.pop())) {
-            // keep the first report of damage, because restic names another file each time
-            Some(Ok(Some(Report::Damage(error)))) => _ = result.damage.get_or_insert(error),
-            Some(Ok(_)) => result.damage = None,
-            Some(Err(_)) => last.expires = now + ROUND_INTERVAL,
-            None => {}
-        }
-        let must_search = is_due || (is_forced && !self.is_unchanged(unit, &record, &last).await);
+        last.collect_inspection(&mut result, now);
+        let must_search =
+            is_due || (is_forced && !self.is_search_current(unit, &record, &last).await);
         if must_search {
             match self
                 .search_latest(unit, &record, &last.inputs, keepers)
@@ -243,11 +260,10 @@ impl Volumes {
         if is_due || result != record.check {
             last.expires = Instant::now() + interval;
         }
-        if last.inspection.is_none() {
-            last.inspection = last
-                .to_inspect
-                .take()
-                .map(|repository| self.inspect(unit, repository));
+        if last.inspection.is_none()
+            && let Some(repository) = last.to_inspect.take()
+        {
+            last.inspection = Some(self.inspect(unit, repository));
         }
         *checked = Some(last);
         Ok(())
@@ -284,7 +300,12 @@ impl Volumes {
     /// Whether the latest search still answers the request of an operator. For a target on a
     /// server, it does for a few seconds. In a directory, looking for the backup's file is cheap,
     /// so the search stands if it has succeeded and the file is still found.
-    async fn is_unchanged(&self, unit: &UnitName, record: &BackupRecord, last: &Checked) -> bool {
+    async fn is_search_current(
+        &self,
+        unit: &UnitName,
+        record: &BackupRecord,
+        last: &Checked,
+    ) -> bool {
         let is_on_server =
             record.keeper().is_none() && !last.inputs.target.repository.starts_with('/');
         if is_on_server {
@@ -297,7 +318,8 @@ impl Volumes {
             && matches!(tokio::join!(on_keeper, on_peers), (Ok(None), None))
     }
 
-    /// Returns the repository of the latest backup, or why a restore would not find the backup.
+    /// Returns the repository of the latest backup, or why a restore would not find the backup. The
+    /// outer error means that the search itself has failed, and says nothing about the backup.
     async fn search_latest(
         &self,
         unit: &UnitName,

@@ -154,61 +154,60 @@ pub(super) fn validate(
     };
     let (mode, written) = (mode(section), written_names(section));
     let is_replicated = mode.is_replicated();
-    // Refuses any of `options` while their prerequisite is missing. `other` describes it.
-    let needs = |options: &[&'static str], is_met: bool, other| match options
-        .iter()
-        .find(|option| has(**option))
-    {
-        Some(option) if !is_met => Err(VolumeError::Needs(option, other)),
-        _ => Ok(()),
-    };
     let of_managed = [
         VOLUME_BACKUP,
         VOLUME_DUMP,
         VOLUME_VERIFY,
         VOLUME_KEEP_REPLACED,
     ];
-    needs(
-        &of_managed,
-        mode.is_managed(),
-        "VolumeMode=follow or replicate",
-    )?;
-    let replicas = [VOLUME_SIZE, VOLUME_MAX_LOSS];
-    needs(&replicas, is_replicated, "VolumeMode=replicate")?;
+    if !mode.is_managed()
+        && let Some(option) = of_managed.into_iter().find(|&option| has(option))
+    {
+        return Err(VolumeError::Needs(option, "VolumeMode=follow or replicate").into());
+    }
+    let of_replicated = [VOLUME_SIZE, VOLUME_MAX_LOSS];
+    if !is_replicated && let Some(option) = of_replicated.into_iter().find(|&option| has(option)) {
+        return Err(VolumeError::Needs(option, "VolumeMode=replicate").into());
+    }
     if !mode.is_managed() {
         return Ok(());
     }
-    let count = match &requirements.volumes {
-        _ if unit.is_template() => written.len(),
-        volumes => volumes.as_ref().map_or(0, |volumes| volumes.names.len()),
+    // the names in a template still have their specifiers
+    let count = if unit.is_template() {
+        written.len()
+    } else {
+        requirements.volume_names().len()
     };
-    let error = if count == 0 {
+    if count == 0 {
         let option = if has(VOLUME_MODE) {
             VOLUME_MODE
         } else {
             VOLUME_BACKUP
         };
-        VolumeError::NoVolume(option)
-    } else if unit.is_template()
-        && !requirements.shares_volume
-        && !written.iter().all(|name| names_instance(name))
-    {
-        VolumeError::CommonToInstances
-    } else if is_replicated && !has(VOLUME_SIZE) {
-        VolumeError::Needs("VolumeMode", "VolumeSize= with \"replicate\", such as 20G")
-    } else if is_replicated && count > 1 {
-        VolumeError::SeveralVolumes(count)
-    } else if requirements.global {
+        return Err(VolumeError::NoVolume(option).into());
+    }
+    let is_common_to_instances =
+        unit.is_template() && !written.iter().all(|name| names_instance(name));
+    if is_common_to_instances && !requirements.shares_volume {
+        return Err(VolumeError::CommonToInstances.into());
+    }
+    if is_replicated && !has(VOLUME_SIZE) {
+        let needed = "VolumeSize= with \"replicate\", such as 20G";
+        return Err(VolumeError::Needs("VolumeMode", needed).into());
+    }
+    if is_replicated && count > 1 {
+        return Err(VolumeError::SeveralVolumes(count).into());
+    }
+    if requirements.global {
         return Err(RequirementsError::Combination("Global", VOLUME_MODE));
-    } else if requirements.start_first {
+    }
+    if requirements.start_first {
         return Err(RequirementsError::Combination(
             VOLUME_MODE,
             "MoveOrder=start-first",
         ));
-    } else {
-        return Ok(());
-    };
-    Err(error.into())
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -102,18 +102,17 @@ impl Checks {
             {
                 continue;
             }
-            let ((keep, kept), (end, ended)) = (oneshot::channel(), oneshot::channel());
+            let (keep, cancelled) = oneshot::channel();
+            let (end, ended) = oneshot::channel();
             let running = RunningCheck {
                 subject: Some((check.run, check.version.hash)),
                 keep: Some(keep),
                 ended,
             };
+            let previous = self.0.insert(name.clone(), running);
             tasks.push(CheckTask {
-                previous: self
-                    .0
-                    .insert(name.clone(), running)
-                    .map(|previous| previous.ended),
-                kept,
+                previous_ended: previous.map(|previous| previous.ended),
+                cancelled,
                 _end: end,
                 job: CheckJob {
                     agent: Arc::clone(agent),
@@ -134,9 +133,37 @@ impl Checks {
 /// The task that checks one run of a unit. It begins when the unit's previous task has cleaned up.
 pub(crate) struct CheckTask {
     job: CheckJob,
-    previous: Option<oneshot::Receiver<()>>,
-    kept: oneshot::Receiver<()>,
+    previous_ended: Option<oneshot::Receiver<()>>,
+    /// Closed when [`RunningCheck::keep`] is dropped.
+    cancelled: oneshot::Receiver<()>,
+    /// Closes [`RunningCheck::ended`] when the task is dropped.
     _end: oneshot::Sender<()>,
+}
+
+/// The repeated successes of a check, which are reported in series of growing length.
+struct RepeatedPasses {
+    unreported: u64,
+    series_length: u64,
+}
+
+impl RepeatedPasses {
+    /// Counts a success. Returns the number to report if that completes the series.
+    fn add_one(&mut self) -> Option<u64> {
+        self.unreported += 1;
+        if self.unreported < self.series_length {
+            return None;
+        }
+        self.end_series()
+    }
+
+    /// Returns the number of unreported successes, if there are any, and begins a longer series.
+    fn end_series(&mut self) -> Option<u64> {
+        if self.unreported == 0 {
+            return None;
+        }
+        self.series_length = (2 * self.series_length).min(MAX_UNREPORTED);
+        Some(std::mem::take(&mut self.unreported))
+    }
 }
 
 struct CheckJob {
@@ -158,7 +185,7 @@ impl CheckTask {
     pub(crate) async fn run(mut self) {
         // wait for the previous check to end, because both would use the same service for their
         // commands
-        if let Some(previous) = self.previous.take() {
+        if let Some(previous) = self.previous_ended.take() {
             let _ = previous.await;
         }
         let mut commands = CommandRunner::new(&self.job.agent, &self.job.version, None);
@@ -166,7 +193,7 @@ impl CheckTask {
         let repeat_names = join_all(names.iter_mut().map(NameCheck::repeat));
         tokio::select! {
             biased;
-            _ = &mut self.kept => {}
+            _ = &mut self.cancelled => {}
             _ = Box::pin(join(self.job.repeat(&mut commands), repeat_names)) => {}
         }
         commands.close().await;
@@ -184,9 +211,10 @@ impl CheckJob {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
         let (interval, mut is_redirected) = (self.options.interval, false);
-        // `unreported` counts repeated successes, which are reported when there are `series` of
-        // them
-        let (mut unreported, mut series) = (0, 1);
+        let mut passes = RepeatedPasses {
+            unreported: 0,
+            series_length: 1,
+        };
         let began = Instant::now();
         let mut due = began + ready_by.map_or(self.offset(), |_| Duration::ZERO);
         loop {
@@ -216,24 +244,14 @@ impl CheckJob {
             if let Some(peer) = connector.peer().filter(|_| result.is_ok() && !has_passed) {
                 result = listener::confirm(&self.version, &self.rivals, peer).await;
             }
-            let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
-            let has_passed_again = had_passed && has_passed;
-            unreported += u64::from(has_passed_again);
-            let is_series_complete = unreported == series;
-            let is_series_broken = unreported > 0 && !has_passed;
-            if is_series_complete || is_series_broken {
-                let (run, count) = (self.run, std::mem::take(&mut unreported));
-                self.report(UnitEvent::Passed { run, count });
-                series = (2 * series).min(MAX_UNREPORTED);
-            }
-            if !has_passed_again {
-                let (run, result) = (self.run, result.map_err(|output| one_line(&output)));
-                self.report(UnitEvent::Checked { run, result });
-            }
+            let had_passed = has_passed;
+            has_passed = result.is_ok();
+            self.report_verdict(result, had_passed, &mut passes);
             let now = Instant::now();
-            let has_start_ended = ready_by
-                .take_if(|deadline| has_passed || *deadline <= now)
-                .is_some();
+            let has_start_ended = ready_by.is_some_and(|deadline| has_passed || deadline <= now);
+            if has_start_ended {
+                ready_by = None;
+            }
             due = if has_start_ended {
                 now + self.offset()
             } else if ready_by.is_some() {
@@ -243,6 +261,22 @@ impl CheckJob {
                 (due + interval).max(now)
             };
         }
+    }
+
+    /// Reports the result of a check. If the previous check `had_passed`, a success is only counted.
+    fn report_verdict(&self, verdict: Verdict, had_passed: bool, passes: &mut RepeatedPasses) {
+        let run = self.run;
+        if had_passed && verdict.is_ok() {
+            if let Some(count) = passes.add_one() {
+                self.report(UnitEvent::Passed { run, count });
+            }
+            return;
+        }
+        if let Some(count) = passes.end_series() {
+            self.report(UnitEvent::Passed { run, count });
+        }
+        let result = verdict.map_err(|output| one_line(&output));
+        self.report(UnitEvent::Checked { run, result });
     }
 
     fn report(&self, event: UnitEvent) {

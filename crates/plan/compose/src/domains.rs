@@ -36,25 +36,32 @@ impl Converter<'_> {
         let is_off = labels
             .iter()
             .any(|(key, value)| key == "traefik.enable" && !value.is_true());
-        let first = labels.iter().find(|(key, _)| {
-            matches!(
-                words(key)[..],
-                ["caddy"] | ["traefik", _, "routers", _, "rule"]
-            )
-        });
-        let Some((_, first)) = first.filter(|_| !is_off) else {
+        if is_off {
+            return;
+        }
+        // messages about the whole service point to the first label that names a domain
+        let Some((_, first)) = labels.iter().find(|(key, _)| names_domains(key)) else {
             return;
         };
         if !self.project.uses_front() {
             return self.note(first, "with --front, this label becomes Domain=, and the service needs no proxy of its own");
         }
         let (mut domains, mut ports) = (BTreeSet::new(), BTreeSet::new());
+        let is_domain = |text: &String| Domain::parse(text).is_some();
         for (key, value) in &labels {
             match read(&key.to_lowercase(), value.text()) {
-                Some(Label::Domains(named)) if named.iter().all(|domain| Domain::parse(domain).is_some()) => domains.extend(named),
-                Some(Label::Port(port)) if port.parse::<u16>().is_ok() => drop(ports.insert(port)),
+                Some(Label::Domains(named)) if named.iter().all(is_domain) => domains.extend(named),
+                Some(Label::Port(port)) if port.parse::<u16>().is_ok() => {
+                    ports.insert(port);
+                }
                 Some(Label::Nothing) => {}
-                _ => return self.report(value, format!("the label {key} is not converted, so {name} has no Domain=; remove it, and give the host name directives with \"fleetctl cluster front set\"")),
+                _ => {
+                    let message = format!(
+                        "the label {key} is not converted, so {name} has no Domain=; remove it, \
+                         and give the host name directives with \"fleetctl cluster front set\""
+                    );
+                    return self.report(value, message);
+                }
             }
         }
         if ports.is_empty() {
@@ -70,10 +77,19 @@ impl Converter<'_> {
             return self.report(first, format!("{name} has no Domain=, which needs exactly one port; name it in a label or in \"expose\""));
         };
         match service.get("network_mode").map_or("", Node::text) {
-"host" => unit.add_to("X-Fleet", "Port", &format!("http:{port}")),
-"" | "bridge" | "default" => { unit.add("PublishPort", &format!("{OPEN}PORT_HTTP{CLOSE}:{port}")); unit.add_to("X-Fleet", "Port", "http:auto"); }
-_ => return self.report(first, format!("{name} has no Domain=, as its network_mode publishes no port; move the labels to the service that has the network")),
-}
+            "host" => unit.add_to("X-Fleet", "Port", &format!("http:{port}")),
+            "" | "bridge" | "default" => {
+                unit.add("PublishPort", &format!("{OPEN}PORT_HTTP{CLOSE}:{port}"));
+                unit.add_to("X-Fleet", "Port", "http:auto");
+            }
+            _ => {
+                let message = format!(
+                    "{name} has no Domain=, as its network_mode publishes no port; move the \
+                     labels to the service that has the network"
+                );
+                return self.report(first, message);
+            }
+        }
         unit.add_to("X-Fleet", "Domain", &Vec::from_iter(domains).join(" "));
         remove_labels(service);
         service
@@ -92,6 +108,13 @@ fn remove_labels(place: &mut Node) {
         Some(Value::List(items)) => items.retain(|label| stays(label.text())),
         _ => {}
     }
+}
+
+fn names_domains(key: &str) -> bool {
+    matches!(
+        words(key)[..],
+        ["caddy"] | ["traefik", _, "routers", _, "rule"]
+    )
 }
 
 /// The parts of a key, without the number in `caddy_1`.
@@ -138,20 +161,20 @@ fn read<'a>(key: &str, value: &'a str) -> Option<Label<'a>> {
                 .map(str::to_owned)
                 .collect(),
         ),
-        ["caddy", "reverse_proxy"] => match Vec::from_iter(
-            value
-                .strip_prefix("{{")?
-                .strip_suffix("}}")?
-                .split_whitespace(),
-        )[..]
-        {
-            ["upstreams"] | ["upstreams", "http"] => Label::Port("80"),
-            ["upstreams", port] | ["upstreams", "http", port] => Label::Port(port),
-            _ => return None,
-        },
+        ["caddy", "reverse_proxy"] => Label::Port(upstream_port(value)?),
         ["traefik" | "caddy", ..] => return None,
         _ => Label::Nothing,
     })
+}
+
+/// Returns `8080` for `{{upstreams 8080}}`.
+fn upstream_port(value: &str) -> Option<&str> {
+    let call = value.strip_prefix("{{")?.strip_suffix("}}")?;
+    match Vec::from_iter(call.split_whitespace())[..] {
+        ["upstreams"] | ["upstreams", "http"] => Some("80"),
+        ["upstreams", port] | ["upstreams", "http", port] => Some(port),
+        _ => None,
+    }
 }
 
 /// Reads alternatives of `Host(...)`, each with an optional `PathPrefix(...)`.

@@ -125,9 +125,12 @@ impl Converter<'_> {
             line if line.contains(['"', '\'', '\n', '\\']) => json(&["CMD-SHELL", line]),
             line => line.to_owned(),
         };
+        let is_disabled = check.take_flag("disable") || matches!(words[..], ["NONE"]);
+        if is_disabled {
+            unit.add_argument("--no-healthcheck");
+            return;
+        }
         let command = match (&test.value, &words[..]) {
-            _ if check.take_flag("disable") => return unit.add_argument("--no-healthcheck"),
-            (_, ["NONE"]) => return unit.add_argument("--no-healthcheck"),
             (_, []) => None,
             (Value::Text(line), _) => Some(shell(line)),
             (_, ["CMD-SHELL", line @ ..]) => Some(shell(&line.join(" "))),
@@ -193,40 +196,10 @@ impl Converter<'_> {
             _ => {}
         }
         let mut updates = deploy.take("update_config").unwrap_or_default();
-        match updates.take_text("parallelism").as_deref() {
-            // all at once
-            Some("0") => add("UpdateParallelism", &replicas.max(1).to_string()),
-            Some(number) => add("UpdateParallelism", number),
-            None => {}
-        }
-        if let Some(time) = updates.take_text("monitor").or(updates.take_text("delay")) {
-            add("UpdateSettleSec", &time);
-        }
-        if updates
-            .get("failure_action")
-            .is_some_and(|action| action.text() == "rollback")
-        {
-            updates.take("failure_action");
-        }
-        if let Some(order) = updates
-            .take("order")
-            .filter(|order| order.text() != "stop-first")
-        {
-            self.note(
-                &order,
-                "an update stops each instance before it starts its new version, unless you add UpdateOrder=start-first in [X-Fleet]",
-            );
-        }
+        self.convert_update_config(&mut updates, replicas, unit);
         let mut placement = deploy.take("placement").unwrap_or_default();
         for constraint in placement.take_items("constraints") {
-            let text = constraint.text().replace(' ', "");
-            match text.strip_prefix("node.labels.") {
-                Some(equal) if equal.contains("==") => add("MachineMetadata", &equal.replacen("==", "=", 1)),
-                Some(unequal) if unequal.contains("!=") => add("Constraint", unequal),
-                _ if text == "node.platform.os==linux" => {}
-                _ if text.starts_with("node.role") => self.note(&constraint, "machines have no roles, so any of them may run the service; it stays with its data"),
-                _ => self.report(&constraint, format!("the constraint {text} is not converted; give the machines metadata, and use MachineMetadata= or Constraint= in [X-Fleet]")),
-            }
+            self.convert_constraint(&constraint, unit);
         }
         let mut resources = deploy.take("resources").unwrap_or_default();
         let mut limits = resources.take("limits").unwrap_or_default();
@@ -255,6 +228,57 @@ impl Converter<'_> {
         ];
         for (path, rest) in parts {
             self.report_rest(rest, &format!("{name}.deploy{path}"));
+        }
+    }
+
+    fn convert_update_config(&mut self, updates: &mut Node, replicas: u32, unit: &mut Unit) {
+        let mut add = |option, value: &str| unit.add_to("X-Fleet", option, value);
+        match updates.take_text("parallelism").as_deref() {
+            // all at once
+            Some("0") => add("UpdateParallelism", &replicas.max(1).to_string()),
+            Some(number) => add("UpdateParallelism", number),
+            None => {}
+        }
+        let (monitor, delay) = (updates.take_text("monitor"), updates.take_text("delay"));
+        if let Some(time) = monitor.or(delay) {
+            add("UpdateSettleSec", &time);
+        }
+        // the cluster rolls back anyway; any other action remains, and is reported
+        if updates
+            .get("failure_action")
+            .is_some_and(|action| action.text() == "rollback")
+        {
+            updates.take("failure_action");
+        }
+        if let Some(order) = updates.take("order")
+            && order.text() != "stop-first"
+        {
+            let message = "an update stops each instance before it starts its new version, unless you add UpdateOrder=start-first in [X-Fleet]";
+            self.note(&order, message);
+        }
+    }
+
+    /// Converts a placement constraint: `node.labels.disk == ssd` becomes `MachineMetadata=disk=ssd`.
+    fn convert_constraint(&mut self, constraint: &Node, unit: &mut Unit) {
+        let text = constraint.text().replace(' ', "");
+        match text.strip_prefix("node.labels.") {
+            Some(equal) if equal.contains("==") => {
+                unit.add_to("X-Fleet", "MachineMetadata", &equal.replacen("==", "=", 1));
+            }
+            Some(unequal) if unequal.contains("!=") => {
+                unit.add_to("X-Fleet", "Constraint", unequal);
+            }
+            _ if text == "node.platform.os==linux" => {}
+            _ if text.starts_with("node.role") => {
+                let message = "machines have no roles, so any of them may run the service; it stays with its data";
+                self.note(constraint, message);
+            }
+            _ => {
+                let message = format!(
+                    "the constraint {text} is not converted; give the machines metadata, and use MachineMetadata= or Constraint= in [X-Fleet]"
+                );
+                self.report(constraint, message);
+            }
         }
     }
 }

@@ -76,37 +76,53 @@ impl<'a> DisruptionBudget<'a> {
         cause: Cause<'_>,
     ) -> Result<(), Wait> {
         if !cause.is_forced(self.cluster, machine, units) {
-            let instances = Instances {
-                cluster: self.cluster,
-                planned: self.planned,
-                admitted: self.admitted,
-                cause,
-            };
-            let stopping = dependencies::with_dependents(self.cluster, machine, units);
-            // Check each service that loses a ready instance, once. A unit that moves with
-            // `MoveOrder=start-first` is no loss, unless it only stops as a dependent.
-            let mut services = BTreeSet::new();
-            for &unit in &stopping {
-                if instances.is_lost_by_stop(unit, machine)
-                    && !(instances.starts_first(unit) && units.contains(&unit))
-                    && services.insert(Rollout::service(unit))
-                {
-                    let others = instances.beside(unit);
-                    let others = others.filter(|other| {
-                        other.machine != Some(machine) || !stopping.contains(&other.unit)
-                    });
-                    match self.min_ready(unit) {
-                        Some(min) => keep_min_ready(unit, others, min)?,
-                        None => keep_one_ready(unit, others, instances)?,
-                    }
-                }
-            }
+            self.check_services(machine, units, cause)?;
         }
         match cause {
             Cause::Reboot { waited } => jobs::let_jobs_end(self.cluster, machine, waited),
             // the machine itself lets a job end before it replaces or removes the unit
             _ => Ok(()),
         }
+    }
+
+    /// Checks that each service which loses a ready instance keeps enough others. If web@1 and
+    /// web@2 stop together, neither counts as the remaining instance for the other.
+    fn check_services(
+        self,
+        machine: &MachineId,
+        units: &[&UnitName],
+        cause: Cause<'_>,
+    ) -> Result<(), Wait> {
+        let instances = Instances {
+            cluster: self.cluster,
+            planned: self.planned,
+            admitted: self.admitted,
+            cause,
+        };
+        let stopping = dependencies::with_dependents(self.cluster, machine, units);
+        let mut checked_services = BTreeSet::new();
+        for &unit in &stopping {
+            if !instances.is_lost_by_stop(unit, machine) {
+                continue;
+            }
+            // `MoveOrder=start-first` does not replace a unit that only stops as a dependent
+            let is_replaced_first = instances.starts_first(unit) && units.contains(&unit);
+            if is_replaced_first {
+                continue;
+            }
+            let is_first_of_service = checked_services.insert(Rollout::service(unit));
+            if !is_first_of_service {
+                continue;
+            }
+            let remaining = instances
+                .beside(unit)
+                .filter(|other| other.machine != Some(machine) || !stopping.contains(&other.unit));
+            match self.min_ready(unit) {
+                Some(min) => keep_min_ready(unit, remaining, min)?,
+                None => keep_one_ready(unit, remaining, instances)?,
+            }
+        }
+        Ok(())
     }
 
     fn min_ready(self, unit: &UnitName) -> Option<usize> {

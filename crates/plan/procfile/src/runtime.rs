@@ -19,8 +19,9 @@ pub(crate) struct Language {
     /// A project uses the language if it has one of these files.
     marks: &'static [&'static str],
     packages: &'static [&'static str],
-    /// The directory with the dependencies or the program, and the command that fills it.
+    /// The directory with the dependencies or the program.
     pub(crate) built: &'static str,
+    /// The command that fills `built`.
     build: &'static str,
     /// The directory with its programs.
     programs: &'static str,
@@ -127,7 +128,8 @@ impl Image {
                 "FROM" => {
                     // `FROM BASE AS NAME`: save the finished stage, and inherit from `BASE` if that
                     // is an earlier stage
-                    stages.insert(std::mem::replace(&mut stage, words.nth(1)), image);
+                    stages.insert(stage, image);
+                    stage = words.nth(1);
                     image = stages.get(&Some(first)).cloned().unwrap_or_default();
                 }
                 "ARG" | "ENV" if first.contains('=') => {
@@ -154,6 +156,7 @@ impl Image {
 }
 
 impl Converter<'_> {
+    /// The languages of the project, each with the file that shows its use, such as `Gemfile`.
     pub(crate) fn languages(&self) -> impl Iterator<Item = (&'static str, &'static Language)> {
         LANGUAGES.iter().filter_map(|language| {
             Some((
@@ -212,30 +215,39 @@ impl Converter<'_> {
     /// Lists the packages that the servers need, and adds notes about what the user must still do,
     /// such as the build that a buildpack would have run.
     pub(crate) fn name_needs(&mut self) {
-        if let Runtime::Image(image) = &self.runtime {
-            self.result.packages.extend(["podman", "catatonit"]);
-            if image.port.is_none() && self.processes.contains_key(WEB) {
-                let message = format!(
-                    "no EXPOSE names a port, so web must listen at $PORT, which is {DEFAULT_PORT}"
-                );
-                self.result
-                    .notes
-                    .extend([Place::of_file("Dockerfile").says(message)]);
+        match &self.runtime {
+            Runtime::Image(image) => {
+                let image = image.clone();
+                self.name_needs_of_image(&image);
             }
-            let is_kept = |line: &str| {
-                self.options
-                    .uploads
-                    .as_ref()
-                    .is_some_and(|path| line.contains(path))
-            };
-            let lost = image.volumes.iter().filter(|(_, line)| !is_kept(line));
-            let message =
-                "each restart empties this VOLUME; to keep its data, name it in --uploads";
-            return self
-                .result
-                .notes
-                .extend(lost.map(|(place, _)| place.says(message)));
+            Runtime::Files => self.name_needs_of_files(),
         }
+    }
+
+    fn name_needs_of_image(&mut self, image: &Image) {
+        self.result.packages.extend(["podman", "catatonit"]);
+        if image.port.is_none() && self.processes.contains_key(WEB) {
+            let message = format!(
+                "no EXPOSE names a port, so web must listen at $PORT, which is {DEFAULT_PORT}"
+            );
+            self.result
+                .notes
+                .extend([Place::of_file("Dockerfile").says(message)]);
+        }
+        let is_kept = |line: &str| {
+            self.options
+                .uploads
+                .as_ref()
+                .is_some_and(|path| line.contains(path))
+        };
+        let lost = image.volumes.iter().filter(|(_, line)| !is_kept(line));
+        let message = "each restart empties this VOLUME; to keep its data, name it in --uploads";
+        self.result
+            .notes
+            .extend(lost.map(|(place, _)| place.says(message)));
+    }
+
+    fn name_needs_of_files(&mut self) {
         let below_app = self
             .variables
             .iter()
@@ -247,18 +259,10 @@ impl Converter<'_> {
                     "{name}: the project is not at /app; write /proc/self/cwd in its place"
                 ))
             }));
-        for (
-            mark,
-            Language {
-                packages,
-                built,
-                build,
-                ..
-            },
-        ) in Vec::from_iter(self.languages())
-        {
-            self.result.packages.extend(*packages);
-            if !self.project.has(built) {
+        for (mark, language) in Vec::from_iter(self.languages()) {
+            self.result.packages.extend(language.packages);
+            if !self.project.has(language.built) {
+                let build = language.build;
                 self.note(Place::of_file(mark), format!("the servers need these dependencies; install them there, or ship them: {build}"));
             }
         }

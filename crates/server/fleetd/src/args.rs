@@ -147,47 +147,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
             continue;
         }
         let Some((flag, value)) = split_flag(&argument) else {
-            return match argument.as_str() {
-                "version" => Ok(Command::Version),
-                "volume" => Ok(Command::Volume(arguments.collect())),
-                "guard-lease" => match (arguments.next(), arguments.next()) {
-                    (Some(tokens), Some(drop_ins)) => {
-                        Ok(Command::GuardLease(tokens.into(), drop_ins.into()))
-                    }
-                    _ => Err(UsageError::Argument(program)),
-                },
-                "keep-lease" => Ok(Command::KeepLease),
-                "prepare-upgrade" => Ok(Command::PrepareUpgrade),
-                "run-network" => Ok(Command::RunNetwork),
-                "stop-services" => Ok(Command::StopServices),
-                "run-task" => arguments
-                    .next()
-                    .map(|socket| Command::RunTask {
-                        socket: socket.into(),
-                        wrapper: arguments.collect(),
-                    })
-                    .ok_or(UsageError::Argument(program)),
-                "guard-front" => arguments
-                    .next()
-                    .map(|directory| Command::GuardFront(directory.into()))
-                    .ok_or(UsageError::Argument(program)),
-                "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
-                "serve-names" => serve_names(arguments.next(), Role::Authority)
-                    .ok_or(UsageError::Argument(program)),
-                "resolve-names" => serve_names(arguments.next(), Role::Resolver)
-                    .ok_or(UsageError::Argument(program)),
-                "relay-names" => {
-                    serve_names(arguments.next(), Role::Relay).ok_or(UsageError::Argument(program))
-                }
-                command @ ("connect-relay" | "disconnect-relay") => Ok(Command::LinkRelay {
-                    directory: arguments
-                        .next()
-                        .ok_or(UsageError::Argument(program))?
-                        .into(),
-                    is_up: command == "connect-relay",
-                }),
-                _ => Err(UsageError::Argument(program)),
-            };
+            return subcommand(&argument, arguments).ok_or(UsageError::Argument(program));
         };
         match (flag, value.map(str::to_owned)) {
             ("config", value) => match value.or_else(|| arguments.next()) {
@@ -229,16 +189,42 @@ fn copy_direction(argument: &str) -> Option<Direction> {
     }
 }
 
-fn hold_address(arguments: &mut impl Iterator<Item = String>) -> Option<Command> {
-    Some(Command::HoldAddress {
-        directory: arguments.next()?.into(),
-        ip: arguments.next()?.parse().ok()?,
+/// Parses a command that takes no flags. `None` if it is unknown, or an argument is missing or
+/// invalid.
+fn subcommand(name: &str, mut arguments: impl Iterator<Item = String>) -> Option<Command> {
+    let serve_names = |directory: String, role| Command::ServeNames {
+        directory: directory.into(),
+        role,
+    };
+    Some(match name {
+        "version" => Command::Version,
+        "volume" => Command::Volume(arguments.collect()),
+        "guard-lease" => {
+            let (tokens, drop_ins) = (arguments.next()?, arguments.next()?);
+            Command::GuardLease(tokens.into(), drop_ins.into())
+        }
+        "keep-lease" => Command::KeepLease,
+        "prepare-upgrade" => Command::PrepareUpgrade,
+        "run-network" => Command::RunNetwork,
+        "stop-services" => Command::StopServices,
+        "run-task" => Command::RunTask {
+            socket: arguments.next()?.into(),
+            wrapper: arguments.collect(),
+        },
+        "guard-front" => Command::GuardFront(arguments.next()?.into()),
+        "hold-address" => Command::HoldAddress {
+            directory: arguments.next()?.into(),
+            ip: arguments.next()?.parse().ok()?,
+        },
+        "serve-names" => serve_names(arguments.next()?, Role::Authority),
+        "resolve-names" => serve_names(arguments.next()?, Role::Resolver),
+        "relay-names" => serve_names(arguments.next()?, Role::Relay),
+        "connect-relay" | "disconnect-relay" => Command::LinkRelay {
+            directory: arguments.next()?.into(),
+            is_up: name == "connect-relay",
+        },
+        _ => return None,
     })
-}
-
-fn serve_names(directory: Option<String>, role: Role) -> Option<Command> {
-    let directory = directory?.into();
-    Some(Command::ServeNames { directory, role })
 }
 
 /// Splits `--name=value` or `-name=value`. Returns `None` for arguments that are not flags.

@@ -5,7 +5,6 @@
 //!
 //! The leader keeps renewing a record, the seal, which shows that the table is current.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,15 +23,17 @@ type TableWatch = records::TableWatch<Entry>;
 pub(crate) enum Source {
     /// This machine leads.
     Leader(Mirror),
+    /// The leader keeps the table current.
     Table {
-        /// The entry about this machine.
+        /// Watches the entry that says whether this machine runs a front.
         own: TableWatch,
         /// What that entry said when `sites` was opened.
         serves: bool,
-        /// Only the seal, if the machine has no front.
+        /// Watches the sites and the seal, or only the seal if the machine runs no front.
         sites: TableWatch,
     },
-    /// The leader hangs or is missing, or a machine has an earlier release.
+    /// The leader hangs or is missing, or a machine has an earlier release. `table` watches only
+    /// the seal, to notice when the table is current again.
     Fallback { mirror: Mirror, table: TableWatch },
 }
 
@@ -78,7 +79,8 @@ impl Source {
         }
     }
 
-    /// Returns the front, and the table that this machine has to write.
+    /// Returns the front, and the table that this machine has to write. The table is empty unless
+    /// this machine leads and the releases of all machines can read it.
     pub(crate) fn read(&self, records: Records) -> (Front, Table) {
         match self {
             Source::Leader(mirror) if mirror.cluster().machine_without(FRONT_TABLE).is_none() => {
@@ -105,27 +107,22 @@ impl Source {
 
     /// Waits for the next change. Cancel safe.
     pub(crate) async fn changed(&mut self) {
-        let (mirror, table) = match self {
-            Source::Leader(mirror) => (mirror, None),
-            Source::Fallback { mirror, table } => (mirror, Some(table)),
-            Source::Table { own, sites, .. } => {
-                return tokio::select! {
-                    () = own.changed() => {}
-                    () = sites.changed() => {}
-                };
-            }
-        };
-        let seal_changed = async {
-            match table {
-                Some(table) => table.changed().await,
-                None => pending().await,
-            }
-        };
-        tokio::select! {
-            () = async { while mirror.changed().await.is_empty() {} } => {}
-            () = seal_changed => {}
+        match self {
+            Source::Leader(mirror) => records_changed(mirror).await,
+            Source::Fallback { mirror, table } => tokio::select! {
+                () = records_changed(mirror) => {}
+                () = table.changed() => {}
+            },
+            Source::Table { own, sites, .. } => tokio::select! {
+                () = own.changed() => {}
+                () = sites.changed() => {}
+            },
         }
     }
+}
+
+async fn records_changed(mirror: &mut Mirror) {
+    while mirror.changed().await.is_empty() {}
 }
 
 fn has_front(own: &TableWatch) -> bool {

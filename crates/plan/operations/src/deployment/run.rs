@@ -2,6 +2,13 @@
 //!
 //! A *group* is the services that change at the same time. To *withdraw* it is to roll it back.
 //! *Pruned* units are those that the deployment removes.
+//!
+//! ```text
+//! Preparing ─▶ Running (or Paused, at the canaries) ─▶ Pruning ─▶ Succeeded or Failed
+//! ```
+//!
+//! The methods for the phases, such as `prepare` and `prune`, plan the next writes and return whether
+//! their work is complete. In a chain of `&&`, each one runs only when those before it are complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,10 +89,12 @@ impl<'a, 'c> Run<'a, 'c> {
         }
         if matches!(self.deployment.phase, Phase::Running | Phase::Paused) {
             let has_ended = self.change_groups();
-            let phase = match has_ended {
-                _ if self.has_reached_pause() => Phase::Paused,
-                true => Phase::Pruning,
-                false => Phase::Running,
+            let phase = if self.has_reached_pause() {
+                Phase::Paused
+            } else if has_ended {
+                Phase::Pruning
+            } else {
+                Phase::Running
             };
             if (self.deployment.phase, phase) == (Phase::Running, Phase::Paused) {
                 self.report(EventKind::DeploymentPaused, "");
@@ -133,10 +142,12 @@ impl<'a, 'c> Run<'a, 'c> {
         }
         let is_restored = self.restore_groups();
         let mut states = self.deployment.groups.iter();
-        !has_failed
-            && is_restored
-            && states.all(|state| state.has_ended())
-            && self.check_unchanged_units()
+        let have_all_ended = states.all(|state| state.has_ended());
+        if has_failed || !is_restored || !have_all_ended {
+            return false;
+        }
+        // a unit that has failed after restarting with a changed dependency may still roll groups back
+        self.check_unchanged_units()
     }
 
     fn finish(&mut self) {

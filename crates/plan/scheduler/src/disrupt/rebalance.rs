@@ -135,16 +135,18 @@ impl View<'_> {
             .map(|unit| i64::from(load_of(self.snapshot, unit, to)))
             .sum();
         let load = |machine: MachineKey| i64::from(self.placements.load(machine));
+        // the instances that serve a domain should stay spread over the machines
         let gathers_site = self.site_instances(leading, to) > self.site_instances(leading, from);
-        // Compare the preferences first. Among equals, the move must not bring more instances of a
-        // site together, and must leave `to` with less load than `from` has now.
-        let current = (self.penalty_in_place(leading, from), false, load(from));
-        let proposed = (
-            self.penalty(leading, to),
-            gathers_site,
-            load(to) + added_load,
-        );
-        (proposed < current).then_some(to)
+        // a group of load 1 moves from load 5 to load 3, but not to load 4
+        let evens_load = load(to) + added_load < load(from);
+        let current = self.penalty_in_place(leading, from);
+        let proposed = self.penalty(leading, to);
+        let is_better = if proposed == current {
+            evens_load && !gathers_site
+        } else {
+            proposed < current
+        };
+        is_better.then_some(to)
     }
 
     /// Global units that will follow a unit of the group to a machine where they do not run yet.

@@ -68,21 +68,12 @@ impl OrderRequest<'_> {
         let mut turns: BTreeMap<UnitName, usize> = BTreeMap::new();
         for (unit, targets) in self.units.iter().zip(targets) {
             let service = Rollout::service(&unit.name);
-            let needs_stand_in = verb == Verb::Restart
-                && unit
-                    .requirements
-                    .as_ref()
-                    .is_some_and(|requirements| requirements.update_order.has_stand_in())
-                && self.cluster.targets.contains_key(&unit.name)
-                && self
-                    .active_rollout(&service)
-                    .is_none_or(|rollout| rollout.order.is_some());
-            let at_once = (is_single && !needs_stand_in) || targets.is_empty();
+            let at_once = targets.is_empty() || (is_single && !self.needs_stand_in(unit, &service));
             if let Err(error) = self.check(unit, &targets, at_once) {
                 plan.refusals.insert(unit.name.clone(), error);
                 continue;
             }
-            let record = self.record(unit, Some(order).filter(|_| at_once));
+            let record = self.record(unit, at_once.then_some(order));
             if record != UnitRecord::from(*unit) {
                 plan.records.insert(unit.name.clone(), record);
             }
@@ -106,6 +97,18 @@ impl OrderRequest<'_> {
         plan
     }
 
+    /// Whether a stand-in must serve during the order. While its service is being updated, a single
+    /// unit restarts without a stand-in, because a service has only one rollout at a time.
+    fn needs_stand_in(&self, unit: &Unit, service: &UnitName) -> bool {
+        let requirements = unit.requirements.as_ref();
+        let wants_stand_in = requirements.is_some_and(|it| it.update_order.has_stand_in());
+        let has_machine = self.cluster.targets.contains_key(&unit.name);
+        let is_being_updated = self
+            .active_rollout(service)
+            .is_some_and(|rollout| rollout.order.is_none());
+        self.verb == Verb::Restart && wants_stand_in && has_machine && !is_being_updated
+    }
+
     /// A number above those of all earlier orders, even if a clock was wrong.
     fn serial(&self) -> u64 {
         let recorded = self.units.iter().filter_map(|unit| unit.order);
@@ -127,6 +130,10 @@ impl OrderRequest<'_> {
     /// Returns the targets of a unit, which get the order one after the other. There are none for a
     /// stop, and none for a stopped unit, which a restart simply starts.
     fn targets(&self, unit: &Unit) -> Vec<TargetId> {
+        if self.verb == Verb::Stop || unit.desired == DesiredState::Inactive {
+            return Vec::new();
+        }
+        // a launched unit is restarted even where it is down; other orders reach only running copies
         let restarts_all = self.verb == Verb::Restart && unit.desired == DesiredState::Launched;
         let states = self
             .cluster
@@ -139,18 +146,15 @@ impl OrderRequest<'_> {
             unit: unit.name.clone(),
             machine,
         };
-        if self.verb == Verb::Stop || unit.desired == DesiredState::Inactive {
-            Vec::new()
-        } else if unit
-            .requirements
-            .as_ref()
-            .is_some_and(|requirements| requirements.global)
-        {
+        let is_global = unit.requirements.as_ref().is_some_and(|it| it.global);
+        if is_global {
             states
                 .map(|(machine, _)| target(Some(machine.clone())))
                 .collect()
+        } else if restarts_all || states.next().is_some() {
+            vec![target(None)]
         } else {
-            Vec::from_iter((restarts_all || states.next().is_some()).then(|| target(None)))
+            Vec::new()
         }
     }
 
@@ -158,30 +162,34 @@ impl OrderRequest<'_> {
     /// rollout. A rollout without an order is an update.
     fn check(&self, unit: &Unit, targets: &[TargetId], at_once: bool) -> Result<(), RequestError> {
         let service = Rollout::service(&unit.name);
-        let refusal = match self.active_rollout(&service).map(|rollout| rollout.order) {
-            _ if unit.desired == DesiredState::Inactive => "it is inactive".to_owned(),
-            _ if self.verb == Verb::Stop => return Ok(()),
-            _ if self.verb == Verb::Reload && targets.is_empty() => "it is not running".to_owned(),
-            // a rollout with another verb is active
-            Some(Some(order)) if order.verb != self.verb => {
-                let participle = order.verb.participle();
-                format!("{service} is being {participle}; try again when that has ended")
-            }
-            // an update is active, and the order would need a rollout of its own
-            Some(None)
-                if !at_once
-                    && self
-                        .active_rollout(&service)
-                        .is_some_and(Rollout::is_paused) =>
-            {
-                return Err(super::paused(&service));
-            }
-            Some(None) if !at_once => format!(
-                "{service} is being updated; try again when that has ended, or name a single unit"
-            ),
-            _ => return Ok(()),
+        let refuse = |reason: String| Err(RequestError::conflict(reason));
+        if unit.desired == DesiredState::Inactive {
+            return refuse("it is inactive".to_owned());
+        }
+        if self.verb == Verb::Stop {
+            return Ok(());
+        }
+        if self.verb == Verb::Reload && targets.is_empty() {
+            return refuse("it is not running".to_owned());
+        }
+        let Some(active) = self.active_rollout(&service) else {
+            return Ok(());
         };
-        Err(RequestError::conflict(refusal))
+        match active.order {
+            Some(order) if order.verb == self.verb => Ok(()),
+            Some(order) => {
+                let participle = order.verb.participle();
+                refuse(format!(
+                    "{service} is being {participle}; try again when that has ended"
+                ))
+            }
+            // an update conflicts only with an order that needs a rollout of its own
+            None if at_once => Ok(()),
+            None if active.is_paused() => Err(super::paused(&service)),
+            None => refuse(format!(
+                "{service} is being updated; try again when that has ended, or name a single unit"
+            )),
+        }
     }
 
     /// Returns the unit's new record. `order` is `None` if a rollout passes the order on later.
@@ -193,10 +201,8 @@ impl OrderRequest<'_> {
             Verb::Stop => record.desired = DesiredState::Loaded,
             Verb::Reload => {}
         }
-        if let Some(job) = self.withdrawn_jobs.get(&unit.name)
-            && self.verb == Verb::Restart
-            && order.is_some()
-        {
+        let restarts_at_once = self.verb == Verb::Restart && order.is_some();
+        if restarts_at_once && let Some(job) = self.withdrawn_jobs.get(&unit.name) {
             record.replace_version(Version {
                 hash: job.hash,
                 time: self.now.as_secs(),
@@ -205,10 +211,7 @@ impl OrderRequest<'_> {
             });
         }
         // for a unit without a machine, let the scheduler retry the machines that it has left
-        if self.verb == Verb::Restart
-            && !self.cluster.targets.contains_key(&unit.name)
-            && order.is_some()
-        {
+        if restarts_at_once && !self.cluster.targets.contains_key(&unit.name) {
             request_start(&mut record, self.now);
         }
         record

@@ -1,6 +1,10 @@
 //! What a machine knows about its claims, and what a missing address means for its unit.
 //!
 //! A claim is the exclusive right of a machine to run a fenced unit or to have an `Address=`.
+//!
+//! When a unit with an address moves from m1 to m2, the attempts of m2 fail until m1 has released
+//! the claim. That wait is *expected*, and is not shown in the unit's state. It becomes a *problem*
+//! of the unit when the module `hold` finds that it lasts too long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,6 +45,7 @@ pub(crate) struct Attempt {
 #[derive(Debug, PartialEq, Eq)]
 struct Problem {
     failure: Failure,
+    /// Whether the unit has `MoveOrder=start-first`.
     start_first: bool,
 }
 
@@ -80,11 +85,15 @@ impl Claims {
         result: Result<(), Failure>,
         now: Duration,
     ) -> bool {
-        let (Some(mut attempt), Err(failure)) = (self.attempts.remove(name), result) else {
+        let Some(mut attempt) = self.attempts.remove(name) else {
+            return false;
+        };
+        let Err(failure) = result else {
             return false;
         };
         let is_refused = failure.wait().is_some() || failure.kind == FailureKind::Permanent;
-        if is_refused && matches!(attempt.claim.subject, Subject::Unit(_)) {
+        let is_for_fenced_unit = matches!(attempt.claim.subject, Subject::Unit(_));
+        if is_refused && is_for_fenced_unit {
             return true;
         }
         attempt.retry_at = Some(now + Pauses::WAITING.after(attempt.failures));
@@ -99,8 +108,10 @@ impl Claims {
 
     /// Ends the pause after an attempt, because the other machine has released the claim.
     pub(crate) fn retry(&mut self, name: &UnitName) {
-        if let Some(attempt) = self.attempts.get_mut(name) {
-            attempt.retry_at = attempt.retry_at.and(Some(Duration::ZERO));
+        if let Some(attempt) = self.attempts.get_mut(name)
+            && attempt.retry_at.is_some()
+        {
+            attempt.retry_at = Some(Duration::ZERO);
         }
     }
 
@@ -113,6 +124,7 @@ impl Claims {
             .filter(|attempt| !attempt.is_expected);
         let refused =
             unexpected.filter_map(|attempt| Some((&attempt.claim, attempt.failure.clone()?)));
+        // the machine has these claims, but could not add their addresses to an interface
         let not_added = self.held.values().filter_map(|hold| {
             let failure = Failure::transient(hold.problem.as_ref()?);
             Some((hold.confirmed.as_ref()?, failure))

@@ -91,20 +91,28 @@ fn judge(cluster: &Cluster, probe: &EndpointProbe<'_>) -> Option<Reach> {
     };
     let failure =
         |cause: &str| format!("the front does not reach it at {}: {cause}", probe.address);
-    Some(if is_reached && own.cause() != Cause::Unanswered {
-        Reach::Reached
-    } else if matches!(own.cause(), Cause::Refused | Cause::Unanswered)
-        && probe.copy.requirements.health_check.is_none()
-    {
-        Reach::MayBeStarting(failure(&own.reason))
-    } else if own.is_false() {
-        Reach::Unreached(failure(&own.reason))
-    } else if !own.is_true() {
+    // `Unanswered`: the port takes connections, but its own machine sees no program serve them
+    if is_reached && own.cause() != Cause::Unanswered {
+        return Some(Reach::Reached);
+    }
+    let is_not_serving = matches!(own.cause(), Cause::Refused | Cause::Unanswered);
+    if is_not_serving && probe.copy.requirements.health_check.is_none() {
+        return Some(Reach::MayBeStarting(failure(&own.reason)));
+    }
+    if own.is_false() {
+        return Some(Reach::Unreached(failure(&own.reason)));
+    }
+    let is_own_unknown = !own.is_true();
+    if is_own_unknown {
         return None;
-    } else if others().all(|result| result.is_some_and(Condition::is_false)) {
-        let fronts = listed(probe.clients.iter().map(|id| machine(id)));
-        Reach::Unreached(failure(&format!("{fronts} cannot connect")))
-    } else {
-        Reach::Pending
-    })
+    }
+    // so far, only its own machine reaches the instance
+    let have_all_failed = others().all(|result| result.is_some_and(Condition::is_false));
+    if !have_all_failed {
+        return Some(Reach::Pending);
+    }
+    let fronts = listed(probe.clients.iter().map(|id| machine(id)));
+    Some(Reach::Unreached(failure(&format!(
+        "{fronts} cannot connect"
+    ))))
 }

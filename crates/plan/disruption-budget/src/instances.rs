@@ -66,23 +66,25 @@ impl<'a> Instances<'a> {
             && requirements.is_some_and(|it| it.start_first)
     }
 
-    /// How long a stop waits for `other` to start. The restart of one unit is often a repair, so it
-    /// gets the short limit, unless it takes turns with another restart, an update, a drain or a
-    /// reboot.
+    /// How long a stop waits for `other` to start.
+    ///
+    /// `restart web@1` is often a repair, so it waits only briefly for a starting `web@2`. It waits
+    /// as long as any other stop if a restart, an update, a drain or a reboot may be why `web@2` is
+    /// starting.
     pub(crate) fn time_to_start(self, other: &Instance<'_>) -> Duration {
         let cluster = self.cluster;
         let is_restarted = |name: &UnitName| {
             let order = cluster.units.get(name).and_then(|it| it.order);
             order.is_some_and(|it| it.verb == Verb::Restart) || self.rollout(name).is_some()
         };
-        let takes_turns = |machine| {
+        let is_planned_start = |machine| {
             is_restarted(&other.unit)
                 || dependencies(cluster, machine, &other.unit).any(|(name, _)| is_restarted(name))
                 || cluster.cordons.values().any(|it| it.drain.is_some())
                 || cluster.reboot.iter().any(|it| it.machine().is_some())
         };
         match self.cause {
-            Cause::Restart if !other.machine.is_some_and(takes_turns) => DOWN_LIMIT,
+            Cause::Restart if !other.machine.is_some_and(is_planned_start) => DOWN_LIMIT,
             _ => STARTING_LIMIT,
         }
     }
@@ -125,15 +127,15 @@ impl<'a> Instances<'a> {
     fn copies(self, unit: &'a Unit) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         let target = self.cluster.targets.get(&unit.name);
         let is_global = unit.is_global(target.is_some());
-        let schedules = self
-            .cluster
-            .schedule
-            .iter()
-            .rev()
-            .take_while(move |_| is_global);
-        let everywhere = schedules.filter(move |(_, units)| units.contains_key(&unit.name));
-        let machines = everywhere.map(|(machine, _)| Some(machine));
-        let machines = machines.chain((!is_global).then_some(target));
+        let schedules = is_global.then_some(&self.cluster.schedule);
+        let global_machines = schedules
+            .into_iter()
+            .flat_map(|schedules| schedules.iter().rev())
+            .filter(move |(_, units)| units.contains_key(&unit.name))
+            .map(|(machine, _)| Some(machine));
+        // a pending unit is an instance too, with `None` as its machine
+        let plain_machine = (!is_global).then_some(target);
+        let machines = global_machines.chain(plain_machine);
         machines.map(move |machine| {
             let recorded = || Some(self.readiness(unit, machine?));
             let readiness = (self.planned)(&unit.name).or_else(recorded);
@@ -164,19 +166,9 @@ impl<'a> Instances<'a> {
         let Some(state) = state(cluster, &unit.name, id).filter(|_| !machine.leaving) else {
             return Readiness::Starting;
         };
-        // Whether a dependency takes the unit down for a while. If `web` requires `db`, and `db` is
-        // about to restart, `web` counts as starting even though it still reports to be ready.
-        let is_stopped_with = |(dependency, its_state): (&UnitName, &UnitState)| {
-            let is_expected =
-                its_state.occupies_machine() || its_state.activity().is_transitional();
-            let returns = state.activity() == Activity::DependencyStopped
-                && its_state.readiness() != Readiness::Down;
-            self.is_between_runs(dependency, id, its_state)
-                || (is_expected && (returns || self.is_changing(dependency, id, its_state)))
-        };
         if self.is_changing(&unit.name, id, state)
             || (state.readiness() == Readiness::Down && self.is_due(&unit.name, id))
-            || dependencies(cluster, id, &unit.name).any(is_stopped_with)
+            || self.is_interrupted_by_dependency(&unit.name, id, state)
         {
             return Readiness::Starting;
         }
@@ -190,6 +182,29 @@ impl<'a> Instances<'a> {
             Activity::Failed | Activity::Exited | Activity::Stopped => Readiness::Idle,
             activity => activity.readiness(),
         }
+    }
+
+    /// Whether a dependency takes a unit down for a while. If `web` requires `db`, that lasts from
+    /// when `db` is about to restart, although `web` is still ready, until `web` starts again.
+    fn is_interrupted_by_dependency(
+        self,
+        unit: &UnitName,
+        machine: &MachineId,
+        state: &UnitState,
+    ) -> bool {
+        dependencies(self.cluster, machine, unit).any(|(dependency, its_state)| {
+            if self.is_between_runs(dependency, machine, its_state) {
+                return true;
+            }
+            let is_up_or_in_transition =
+                its_state.occupies_machine() || its_state.activity().is_transitional();
+            if !is_up_or_in_transition {
+                return false;
+            }
+            let will_bring_unit_back = state.activity() == Activity::DependencyStopped
+                && its_state.readiness() != Readiness::Down;
+            will_bring_unit_back || self.is_changing(dependency, machine, its_state)
+        })
     }
 
     /// Whether a machine is about to start a unit that it has stopped. It may not have reported yet that
@@ -219,15 +234,15 @@ impl<'a> Instances<'a> {
         let is_on_trial = self
             .target(unit, machine)
             .is_some_and(|(_, target)| target.state.is_on_trial());
-        let mut restarts = assignment
+        let awaits_new_version = state.hash != assignment.hash && !state.is_stuck();
+        let awaits_restart = assignment
             .order
-            .iter()
-            .filter(|it| it.verb == Verb::Restart);
+            .is_some_and(|order| order.verb == Verb::Restart && state.order.serial < order.serial);
         self.is_stopped_by_plan(unit, machine)
             || self.cluster.is_data_being_replaced(unit)
             || (is_on_trial && !is_urgent)
-            || (state.hash != assignment.hash && !state.is_stuck())
-            || restarts.any(|order| state.order.serial < order.serial)
+            || awaits_new_version
+            || awaits_restart
     }
 
     /// Whether a rollout is yet to change a unit. It begins with the targets that are not ready.
@@ -303,14 +318,12 @@ impl<'a> Instances<'a> {
             |unit: &&&DeployedUnit| self.cluster.units.get(&unit.name).is_some_and(is_instance);
         let launched = new.iter().chain(&old).filter(is_launched);
         let launched = BTreeSet::from_iter(launched.map(|unit| unit.name.instance()));
-        let between = new.iter().filter(|unit| {
-            unit.state == DesiredState::Launched && !launched.contains(&unit.name.instance())
+        let between_names = new.iter().filter(|unit| {
+            let instance = unit.name.instance();
+            let has_old_name = || old.iter().any(|old| old.name.instance() == instance);
+            unit.state == DesiredState::Launched && !launched.contains(&instance) && has_old_name()
         });
-        let between = between.filter(|unit| {
-            old.iter()
-                .any(|old| old.name.instance() == unit.name.instance())
-        });
-        let between = between.map(|unit| Instance {
+        let between_names = between_names.map(|unit| Instance {
             unit: unit.name.clone(),
             machine: None,
             readiness: Readiness::Starting,
@@ -321,7 +334,7 @@ impl<'a> Instances<'a> {
             .filter(|other| *other != service);
         others
             .flat_map(|other| self.of_service(other))
-            .chain(between)
+            .chain(between_names)
             .collect()
     }
 }

@@ -98,24 +98,19 @@ impl Pass<'_> {
                 let permission =
                     self.view()
                         .may_stop(self.cluster, self.turns, &group, from, Cause::Move);
-                match permission {
-                    Ok(())
-                        if self.snapshot.machines[to].is_member()
-                            && self.is_checking(&group, to) =>
-                    {
-                        self.postponed_moves.insert(unit);
-                    }
-                    Ok(()) => {
-                        self.relocate(
-                            &group,
-                            from,
-                            Destination::Machine(to),
-                            &Refusal::MoveRequested,
-                        );
-                    }
+                let must_wait = match permission {
                     // a request that is not postponed is dropped
-                    Err(wait) if wait.is_stalled() => {}
-                    Err(_) => _ = self.postponed_moves.insert(unit),
+                    Err(wait) if wait.is_stalled() => continue,
+                    Err(_) => true,
+                    Ok(()) => {
+                        self.snapshot.machines[to].is_member() && self.is_checking(&group, to)
+                    }
+                };
+                if must_wait {
+                    self.postponed_moves.insert(unit);
+                } else {
+                    let reason = Refusal::MoveRequested;
+                    self.relocate(&group, from, Destination::Machine(to), &reason);
                 }
             }
         }
@@ -187,8 +182,8 @@ impl Pass<'_> {
                     self.evict(member, from, reason.clone());
                     self.place(member, to);
                 }
-                // The unit has gone back to the machine that is being drained. Record the failed
-                // attempt, so that the drain does not send it to `from` again at once.
+                // A drain has moved the unit from m1 to m2, where it failed, and it now returns to
+                // m1. Record the attempt, so that the drain does not send it to m2 again at once.
                 if self.snapshot.machines[to].cordon().is_some() {
                     self.rescheduled.push((unit, from));
                 }
@@ -236,31 +231,43 @@ impl Pass<'_> {
             if remaining == 0 {
                 return;
             }
-            let is_sticky = self.snapshot.sticky_unit(&group, machine).is_some();
-            if !is_sticky
-                && self
-                    .view()
-                    .may_stop(self.cluster, self.turns, &group, machine, Cause::Drain)
-                    .is_ok()
-                && let Some(to) = self.view().best_machine_for_group(&group, Some(machine))
-                && !self.is_checking(&group, to)
-                && self.relocate(&group, machine, Destination::Machine(to), reason)
-            {
-                let snapshot = self.snapshot;
-                // a working unit that might fail on its new machine may have to come back
-                for &unit in &group {
-                    let may_fail = snapshot.unmet_needs(unit, to).next().is_some()
-                        || self.view().is_port_taken(unit, to);
-                    if may_fail && snapshot.units[unit].works_on.is_some() {
-                        self.may_return.insert(unit);
-                    }
-                }
-                let moving = group
-                    .iter()
-                    .filter(|&&key| !snapshot.waits_for_job(key, &group));
-                remaining = remaining.saturating_sub(moving.count());
+            let Some(to) = self.drain_destination(&group, machine) else {
+                continue;
+            };
+            // wait while the destination checks the needs of the units
+            if self.is_checking(&group, to) {
+                continue;
             }
+            let has_moved = self.relocate(&group, machine, Destination::Machine(to), reason);
+            if !has_moved {
+                continue;
+            }
+            let snapshot = self.snapshot;
+            // a working unit that might fail on its new machine may have to come back
+            for &unit in &group {
+                let may_fail = snapshot.unmet_needs(unit, to).next().is_some()
+                    || self.view().is_port_taken(unit, to);
+                if may_fail && snapshot.units[unit].works_on.is_some() {
+                    self.may_return.insert(unit);
+                }
+            }
+            let moving = group
+                .iter()
+                .filter(|&&key| !snapshot.waits_for_job(key, &group));
+            remaining = remaining.saturating_sub(moving.count());
         }
+    }
+
+    /// Where a drain sends a group. `None` if the group is sticky, must wait for the disruption
+    /// budget, or fits nowhere else.
+    fn drain_destination(&self, group: &[UnitKey], from: MachineKey) -> Option<MachineKey> {
+        if self.snapshot.sticky_unit(group, from).is_some() {
+            return None;
+        }
+        let view = self.view();
+        view.may_stop(self.cluster, self.turns, group, from, Cause::Drain)
+            .ok()?;
+        view.best_machine_for_group(group, Some(from))
     }
 
     /// Finds machines for the units that followed moved units, and for pending units that fit now.
@@ -284,8 +291,8 @@ impl Snapshot {
         members.find(|&unit| self.units[unit].is_sticky())
     }
 
-    /// Whether a unit is a running job, or the timer or path unit of one among `others`, which starts on
-    /// its next machine when the job has ended.
+    /// Whether a unit can move only when a job has ended. That holds for a running `backup.service`,
+    /// and for its timer or path unit if `backup.service` is among `others`.
     fn waits_for_job(&self, unit: UnitKey, others: &[UnitKey]) -> bool {
         let is_its_job = |&other: &UnitKey| {
             self.units[other].runs_job && (self.follows(unit, other) || self.follows(other, unit))
@@ -363,10 +370,12 @@ impl View<'_> {
         }
         let is_unwritable = snapshot.machines[machine].unwritable_units.contains(&unit)
             && !snapshot.units[unit].is_sticky();
-        (is_unwritable || self.leaves_after_failure(unit, machine)) && {
-            let group = self.affinity_group_of(unit, machine);
-            self.best_machine_for_group(&group, Some(machine)).is_some()
+        let must_leave = is_unwritable || self.leaves_after_failure(unit, machine);
+        if !must_leave {
+            return false;
         }
+        let group = self.affinity_group_of(unit, machine);
+        self.best_machine_for_group(&group, Some(machine)).is_some()
     }
 
     /// Whether a unit fails on a machine, and should try another one. If other units are tied to

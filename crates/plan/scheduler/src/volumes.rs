@@ -108,8 +108,9 @@ impl Snapshot {
         volumes.any(|(name, _)| self.sources(name).contains(&&self.machines[machine].id))
     }
 
-    /// The best members that have data of a unit or, if it has none, of the units that follow it.
-    pub(crate) fn machines_with_data(&self, unit: UnitKey) -> Vec<MachineKey> {
+    /// The volumes that draw a unit to their data: first its own, then those of the units that
+    /// follow it with `MachineOf=`.
+    fn attracting_volumes(&self, unit: UnitKey) -> Vec<&VolumeName> {
         let patterns = self.units[unit]
             .spec
             .iter()
@@ -128,9 +129,18 @@ impl Snapshot {
                 || !volumes.is_common_to_instances
                 || volumes.names.iter().any(is_managed)
         };
-        let mut sources = volumes
+        volumes
             .filter(|volumes| is_own(volumes) && volumes.mode != VolumeMode::Scratch)
-            .flat_map(|volumes| volumes.names.iter().map(|name| (name, self.sources(name))))
+            .flat_map(|volumes| &volumes.names)
+            .collect()
+    }
+
+    /// The best members that have data of a unit or, if it has none, of the units that follow it.
+    pub(crate) fn machines_with_data(&self, unit: UnitKey) -> Vec<MachineKey> {
+        let mut sources = self
+            .attracting_volumes(unit)
+            .into_iter()
+            .map(|name| (name, self.sources(name)))
             .filter(|(_, ids)| !ids.is_empty());
         let Some((first, mut ids)) = sources.next() else {
             return Vec::new();
@@ -252,8 +262,9 @@ impl View<'_> {
     /// Whether the unit's managed volumes that are elsewhere, or lost, can reach a machine. A
     /// placed unit must keep passing this check while it waits for them.
     ///
-    /// If the holder can send a volume, any machine will do to which no copy has failed. If it
-    /// cannot, the machine must be a *successor*: one whose replica may take over.
+    /// Suppose m1 holds a volume, and m2 has a replica. While m1 can send the volume, any machine
+    /// will do to which no copy has failed. Otherwise only m2 will do, provided that it is a
+    /// *successor*: its replica may take over.
     pub(crate) fn check_transfers(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let snapshot = self.snapshot;
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
@@ -271,26 +282,27 @@ impl View<'_> {
             let volume = volume.clone();
             let has_successor = sources.iter().any(|source| **source != record.machine);
             if record.machine == *id && !has_successor {
-                // the unit waits where its data may reappear
-            } else if !would_wait {
+                // this machine has lost the data; the unit waits here, where it may reappear
+                continue;
+            }
+            if !would_wait {
                 return refuse(VolumeRefusal::CannotFollow(name.clone(), volume));
-            } else if snapshot.can_send(record, mode) {
+            }
+            if snapshot.can_send(record, mode) {
                 if let Some(failure) = record.failures.get(id) {
                     return refuse(VolumeRefusal::CopyFailed(volume, failure.problem.clone()));
                 }
-            } else if !has_successor && record.lost {
-                return refuse(VolumeRefusal::DataLost(
-                    name.clone(),
-                    volume,
-                    record.machine.clone(),
-                ));
-            } else if !has_successor {
-                return refuse(VolumeRefusal::HolderOffline(
-                    name.clone(),
-                    volume,
-                    record.machine.clone(),
-                ));
-            } else if !sources.contains(&id) {
+                continue;
+            }
+            if !has_successor {
+                let holder = record.machine.clone();
+                return refuse(if record.lost {
+                    VolumeRefusal::DataLost(name.clone(), volume, holder)
+                } else {
+                    VolumeRefusal::HolderOffline(name.clone(), volume, holder)
+                });
+            }
+            if !sources.contains(&id) {
                 return refuse(VolumeRefusal::NoReplica(volume));
             }
         }

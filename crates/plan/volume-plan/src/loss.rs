@@ -2,9 +2,10 @@
 //! data, has written without a replica getting the writes.
 //!
 //! The age of a replica overstates that: it includes the time until the holder's lease has ended, and
-//! all the time for which the holder has been down since. The replica's machine measures it on its
-//! monotonic clock. For a time in which it was off or had no majority, it relies on the holder's word
-//! ([`InSync`](model::volume::InSync)).
+//! all the time for which the holder has been down since. So the replica's machine *looks* at the
+//! records again and again, and adds up the holder's downtime on its monotonic clock. It cannot do
+//! that while it is off or has no majority. It then relies on the limit that the holder has
+//! recorded for the replicas that keep up ([`InSync`](model::volume::InSync)).
 
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ const MAX_GAP: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LossMeter {
     news: Option<News>,
-    /// For how long the holder has been down since then.
+    /// For how long the holder has been down since `news`.
     downtime: Duration,
-    /// For how long the machine has seen the holder up since then.
+    /// For how long the machine has seen the holder up since `news`.
     uptime: Duration,
     latest: Option<Look>,
 }
@@ -50,14 +51,18 @@ impl LossMeter {
 
     /// Notes a look at the records. A holder is down if it is lost, or has lost its data.
     pub fn note_holder(&mut self, is_down: bool, now: Duration) {
-        if let Some(previous) = self.latest.replace(Look { at: now, is_down }) {
-            let gap = Some(now.saturating_sub(previous.at)).filter(|gap| *gap <= MAX_GAP);
-            let sum = if previous.is_down {
-                &mut self.downtime
-            } else {
-                &mut self.uptime
-            };
-            *sum += gap.unwrap_or_default();
+        let previous = self.latest.replace(Look { at: now, is_down });
+        let Some(previous) = previous else {
+            return;
+        };
+        let gap = now.saturating_sub(previous.at);
+        if gap > MAX_GAP {
+            return;
+        }
+        if previous.is_down {
+            self.downtime += gap;
+        } else {
+            self.uptime += gap;
         }
     }
 
@@ -72,14 +77,11 @@ impl LossMeter {
         let now = self.latest.filter(|look| look.is_down)?.at;
         let detection = LossMeter::detection_time(lease);
         let at_most = age + now.saturating_sub(heard_at + self.downtime + detection);
-        // distrust the in-sync list if the holder was seen up for longer: a store that refuses
-        // writes keeps the holder from updating it
+        // A holder that was seen up for 60 s without sending news has an outdated list if that
+        // promises 10 s. This happens while the store refuses writes.
         let at_least = self.uptime.saturating_sub(detection);
-        Some(
-            vouched
-                .filter(|loss| (at_least..at_most).contains(loss))
-                .unwrap_or(at_most),
-        )
+        let plausible = vouched.filter(|loss| (at_least..at_most).contains(loss));
+        Some(plausible.unwrap_or(at_most))
     }
 
     /// The time that [`loss`](Self::loss) leaves out. A holder that is only cut off still writes in it.

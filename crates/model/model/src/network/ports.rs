@@ -1,4 +1,7 @@
 //! The ports of each machine, as far as the records know them.
+//!
+//! While the private network is *active*, its packet filter blocks the declared ports for outsiders.
+//! A *closed* network also blocks the ports that no unit file names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,15 +54,16 @@ impl Cluster {
         .collect()
     }
 
+    /// Sorts the ports of one machine's units. If `a` opens port 80 to everyone and `b` declares it
+    /// as private, the port is neither public nor private on the machine. It is then missing from
+    /// `declared`, but may be in `listening`.
     fn ports_of(&self, machine: &MachineId, units: &[(&str, Exposure)]) -> MachinePorts {
         let mut all = Exposure::default();
         for (_, exposure) in units {
             all.add(exposure.clone());
         }
-        let (private, public) = (
-            BTreeSet::from_iter(all.private()),
-            BTreeSet::from_iter(all.public()),
-        );
+        let private = BTreeSet::from_iter(all.private());
+        let public = BTreeSet::from_iter(all.public());
         let add = |ports: &mut UnitPorts, unit: &str, port: u16| {
             if port != SSH_PORT && !public.contains(&port) {
                 ports.entry(unit.to_owned()).or_default().insert(port);
@@ -71,12 +75,8 @@ impl Cluster {
                 add(&mut found.declared, unit, port);
             }
         }
-        for subject in self
-            .conditions
-            .get(machine)
-            .into_iter()
-            .flat_map(BTreeMap::keys)
-        {
+        let conditions = self.conditions.get(machine);
+        for subject in conditions.into_iter().flat_map(BTreeMap::keys) {
             if let Subject::Listener(unit, ports) = subject {
                 ports
                     .into_iter()

@@ -12,6 +12,13 @@ use super::run::Run;
 /// The names of credentials, each with the version that a unit file asks for.
 type Uses = BTreeSet<(String, Option<String>)>;
 
+/// Whether any version of a credential is used.
+fn has_any_version(uses: &Uses, name: &str) -> bool {
+    // `None` sorts before all versions
+    let first = uses.range((name.to_owned(), None)..).next();
+    first.is_some_and(|(used, _)| used == name)
+}
+
 impl Run<'_, '_> {
     /// Destroys the units that the set no longer has. Returns whether they have stopped.
     pub(super) fn prune(&mut self) -> bool {
@@ -46,8 +53,8 @@ impl Run<'_, '_> {
                 .file(timer.hash)
                 .map(|file| Kind::of(&timer.name, file));
             of_timers.extend(kind.as_ref().and_then(Kind::activated_unit).cloned());
-            is_complete &= self.set_desired(timer, timer.desired.min(DesiredState::Loaded))
-                && !self.observer.may_run(&timer.name);
+            let is_recorded = self.set_desired(timer, timer.desired.min(DesiredState::Loaded));
+            is_complete &= is_recorded && !self.observer.may_run(&timer.name);
         }
         for unit in units {
             let by_timer = of_timers.contains(&unit.name);
@@ -72,25 +79,29 @@ impl Run<'_, '_> {
         let planned = content.units.iter().filter(|unit| unit.is_present());
         let planned = self.uses(planned.map(|unit| unit.hash));
         let current_uses = self.uses(self.cluster.units.values().map(|unit| unit.hash));
-        changed.retain_mut(|credential| {
-            let name = &credential.name;
-            // `None` sorts first, so this finds a use of any version of the credential
-            let next = current_uses.range((name.clone(), None)..).next();
-            let is_unused = next.is_none_or(|(used, _)| used != name);
+        let is_all_rolled_back =
+            (has_failed && self.deployment.atomic) || !self.deployment.has_reached_units();
+        let mut writes = Vec::new();
+        for mut credential in changed {
+            let is_unused = !has_any_version(&current_uses, &credential.name);
             if credential.action == CredentialAction::Delete {
-                return !has_failed && is_unused;
+                if is_unused && !has_failed {
+                    writes.push(credential);
+                }
+                continue;
             }
-            let version = (name.clone(), Some(credential.version.clone()));
-            let is_all_rolled_back = has_failed && self.deployment.atomic;
+            let version = (credential.name.clone(), Some(credential.version.clone()));
             let are_users_rolled_back =
                 planned.contains(&version) && !current_uses.contains(&version);
-            if is_all_rolled_back || are_users_rolled_back || !self.deployment.has_reached_units() {
+            let is_rolled_back = is_all_rolled_back || are_users_rolled_back;
+            if !is_rolled_back {
+                writes.push(credential);
+            } else if credential.is_first && is_unused {
                 credential.action = CredentialAction::Delete;
-                return credential.is_first && is_unused;
+                writes.push(credential);
             }
-            true
-        });
-        changed
+        }
+        writes
     }
 
     fn uses(&self, files: impl Iterator<Item = Hash>) -> Uses {

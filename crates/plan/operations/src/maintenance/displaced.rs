@@ -22,7 +22,7 @@ use unitfile::UnitName;
 /// time under one leader counts, so that an outage may last for any time.
 const MEMORY: Duration = Duration::from_secs(600);
 
-/// How many records a step writes. A transaction is limited.
+/// How many records an edit writes. A transaction is limited.
 const MAX_WRITES: usize = 100;
 
 /// What a leader has seen of the machines.
@@ -49,19 +49,9 @@ impl Returns {
     ) -> Option<Edit> {
         let is_first_plan = self.leading_since.is_none();
         let leading_since = *self.leading_since.get_or_insert(now);
-        let mut step = Edit::default();
+        let mut edit = Edit::default();
         for machine in changed_machines(cluster, changes) {
-            if is_present(cluster, machine) {
-                self.present.insert(machine.clone());
-            } else if has_left(cluster, machine) && self.present.remove(machine) {
-                // a shutdown ends the start of the cluster, so this machine's units will not return
-                // because of that start
-                self.has_seen_start = false;
-                self.restarted.clear();
-            }
-            if has_restarted(cluster, machine) {
-                self.restarted.insert(machine.clone());
-            }
+            self.observe(cluster, machine);
             // Record the units after a clean shutdown, or after a new loss while the cluster
             // starts. A loss is new until the scheduler has written `lost/`. That test would miss
             // a clean shutdown, because a machine that leaves writes `lost/` itself.
@@ -69,30 +59,68 @@ impl Returns {
                 !cluster.lost_machines.contains_key(machine) || *changes == ChangeSet::All;
             let is_down = !is_present(cluster, machine)
                 && (has_left(cluster, machine) || (is_news && self.is_starting(now)));
-            if is_down && step.displaced.len() < MAX_WRITES {
-                remember(&mut step, cluster, machine, now);
+            if is_down && edit.displaced.len() < MAX_WRITES {
+                remember(&mut edit, cluster, machine, now);
             }
         }
         self.has_seen_start |= self.have_half_restarted(cluster, is_first_plan);
-        if !step.displaced.is_empty() {
-            return Some(step);
+        if !edit.displaced.is_empty() {
+            return Some(edit);
         }
-        let is_starting = self.is_starting(now);
-        let may_be_starting = is_starting || self.has_leader_restarted(cluster);
         cluster.displaced.iter().find_map(|(machine, record)| {
-            let is_rebooting = cluster.reboot.as_ref().and_then(Reboot::machine) == Some(machine);
-            let has_expired = now.abs_diff(record.since.max(leading_since)) >= MEMORY;
-            let is_back_alone = is_present(cluster, machine) && !record.returns && !may_be_starting;
-            if (has_expired || is_back_alone) && !is_rebooting {
-                Some(rewrite(machine, None))
-            } else if record.returns {
-                next_return(cluster, machine, record, now)
-            } else {
-                let (returns, record) = (true, record.clone());
-                let returning = Displaced { returns, ..record };
-                (is_starting && !is_rebooting).then(|| rewrite(machine, Some(returning)))
-            }
+            let age = now.abs_diff(record.since.max(leading_since));
+            self.advance_record(cluster, machine, record, age, now)
         })
+    }
+
+    /// Notes that a machine is at work, has shut down, or has restarted.
+    fn observe(&mut self, cluster: &Cluster, machine: &MachineId) {
+        if is_present(cluster, machine) {
+            self.present.insert(machine.clone());
+        } else if has_left(cluster, machine) {
+            let was_present = self.present.remove(machine);
+            if was_present {
+                // a shutdown ends the start of the cluster, so this machine's units will not return
+                // because of that start
+                self.has_seen_start = false;
+                self.restarted.clear();
+            }
+        }
+        if has_restarted(cluster, machine) {
+            self.restarted.insert(machine.clone());
+        }
+    }
+
+    /// Returns the next write for one record, if there is any.
+    fn advance_record(
+        &self,
+        cluster: &Cluster,
+        machine: &MachineId,
+        record: &Displaced,
+        age: Duration,
+        now: Duration,
+    ) -> Option<Edit> {
+        // `fleetctl reboot` marks the record of its machine itself, however long the boot takes
+        let is_rebooting = cluster.reboot.as_ref().and_then(Reboot::machine) == Some(machine);
+        if age >= MEMORY && !is_rebooting {
+            return Some(rewrite(machine, None));
+        }
+        if record.returns {
+            return next_return(cluster, machine, record, now);
+        }
+        if is_rebooting {
+            return None;
+        }
+        if self.is_starting(now) {
+            let returning = Displaced {
+                returns: true,
+                ..record.clone()
+            };
+            return Some(rewrite(machine, Some(returning)));
+        }
+        // if the leader has restarted too, this may yet turn out to be a start of the cluster
+        let is_back_alone = is_present(cluster, machine) && !self.has_leader_restarted(cluster);
+        is_back_alone.then(|| rewrite(machine, None))
     }
 
     /// Whether the cluster is starting: machines that are missing count as late, not as lost.
@@ -173,7 +201,7 @@ fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
 
 /// Notes the units of a machine for their return. A unit that has moved from m1 to m2 during a
 /// shutdown stays noted for m1, even when m2 shuts down too.
-pub(super) fn remember(step: &mut Edit, cluster: &Cluster, machine: &MachineId, now: Duration) {
+pub(super) fn remember(edit: &mut Edit, cluster: &Cluster, machine: &MachineId, now: Duration) {
     let is_known = |unit: &UnitName| {
         let mut records = cluster.displaced.values();
         cluster.move_requests.contains_key(unit)
@@ -188,7 +216,7 @@ pub(super) fn remember(step: &mut Edit, cluster: &Cluster, machine: &MachineId, 
         let mut record = cluster.displaced.get(machine).cloned().unwrap_or_default();
         record.units.extend(new.cloned());
         record.since = now;
-        step.displaced.insert(machine.clone(), Some(record));
+        edit.displaced.insert(machine.clone(), Some(record));
     }
 }
 
@@ -203,8 +231,9 @@ fn may_return(cluster: &Cluster, unit: &UnitName) -> bool {
         && requirements.is_some_and(|requirements| !requirements.sticky)
 }
 
-/// Moves the units that run nowhere at once, and the others one at a time. Each is asked to move once:
-/// the scheduler refuses what breaks a rule.
+/// Moves units back to `machine`: first all stopped units together, then the running units one at a
+/// time. A unit leaves the record with its request, so a move that the scheduler refuses is not
+/// repeated.
 fn next_return(
     cluster: &Cluster,
     machine: &MachineId,
@@ -228,35 +257,37 @@ fn next_return(
     };
     let (running, stopped): (Vec<_>, Vec<_>) = record.units.iter().filter(is_away).partition(is_up);
     let mut units = BTreeSet::from_iter(running.iter().chain(&stopped).copied().cloned());
-    let next = match (stopped.is_empty(), running.first()) {
-        (false, _) => &stopped[..stopped.len().min(MAX_WRITES)],
-        (true, None) => return Some(rewrite(machine, None)),
-        (true, Some(_)) if arriving_unit(cluster, machine).is_some() => return None,
-        (true, Some(_)) => &running[..1],
+    if units.is_empty() {
+        return Some(rewrite(machine, None));
+    }
+    if stopped.is_empty() && arriving_unit(cluster, machine).is_some() {
+        return None;
+    }
+    let next = if stopped.is_empty() {
+        &running[..1]
+    } else {
+        &stopped[..stopped.len().min(MAX_WRITES)]
     };
     units.retain(|unit| !next.contains(&unit));
-    let (since, returns) = (now, true);
-    let mut step = rewrite(
-        machine,
-        Some(Displaced {
-            units,
-            since,
-            returns,
-        }),
-    );
-    step.moves = next
+    let remaining = Displaced {
+        units,
+        since: now,
+        returns: true,
+    };
+    let mut edit = rewrite(machine, Some(remaining));
+    edit.moves = next
         .iter()
         .map(|&unit| (unit.clone(), Some(machine.clone())))
         .collect();
     let event = Event::new(EventKind::Returning).on_machine(machine);
-    step.events.push(match next {
+    edit.events.push(match next {
         [unit] => event.for_unit(unit).with_reason("its machine is back"),
         units => event.with_reason(format!(
             "{}: their machine is back",
             unit_count(units.len())
         )),
     });
-    Some(step)
+    Some(edit)
 }
 
 /// Returns a unit that is on its way to a machine, or starting there. A unit that has crashed does not
@@ -289,6 +320,7 @@ pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Op
     })
 }
 
+/// Replaces the record of a machine, or deletes it with `None`.
 fn rewrite(machine: &MachineId, record: Option<Displaced>) -> Edit {
     Edit {
         displaced: [(machine.clone(), record)].into(),

@@ -39,8 +39,8 @@ struct Planning<'a> {
     machine: &'a MachineId,
     reboot: Reboot,
     turn: Turn,
-    /// The records to write. The step of the reboot is `turn.step`.
-    step: Edit,
+    /// The records to write.
+    edit: Edit,
 }
 
 pub(super) fn plan(
@@ -48,16 +48,16 @@ pub(super) fn plan(
     context: &PlanContext,
     can_lose_machine: &dyn Fn() -> bool,
 ) -> Option<Edit> {
-    let step = Planning::new(cluster, context)?.advance(can_lose_machine);
-    (step.reboot != cluster.reboot).then_some(step)
+    let edit = Planning::new(cluster, context)?.advance(can_lose_machine);
+    (edit.reboot != cluster.reboot).then_some(edit)
 }
 
 /// Ends a reboot that restored records show as in progress.
 pub(super) fn abandon(cluster: &Cluster, context: &PlanContext) -> Option<Edit> {
     let mut planning = Planning::new(cluster, context)?;
     planning.fail("the cluster's records were restored".to_owned());
-    planning.step.reboot = Some(planning.reboot);
-    Some(planning.step)
+    planning.edit.reboot = Some(planning.reboot);
+    Some(planning.edit)
 }
 
 impl<'a> Planning<'a> {
@@ -74,24 +74,16 @@ impl<'a> Planning<'a> {
             machine: stored.machine()?,
             reboot: stored.clone(),
             turn: stored.turn.clone().unwrap_or_else(first_step),
-            step: Edit::default(),
+            edit: Edit::default(),
         })
     }
 
     fn advance(mut self, can_lose_machine: &dyn Fn() -> bool) -> Edit {
-        let (outcome, limit) = match (&self.reboot.cancelled_by, self.turn.step) {
-            (Some(user), _) => (Err(Obstacle::Failure(format!("cancelled by {user}"))), None),
-            _ if self.reboot.is_machine_removed => {
-                let reason = "the machine was removed from the cluster".to_owned();
-                (Err(Obstacle::Failure(reason)), None)
-            }
-            (None, RebootStep::Checking) => (self.check(can_lose_machine), Some(CHECK_LIMIT)),
-            (None, RebootStep::Draining) => (self.is_drained(), None),
-            (None, RebootStep::Rebooting) => (self.has_rebooted(), None),
-            (None, RebootStep::Returning) => (self.have_units_returned(), None),
+        let limit = match self.turn.step {
+            RebootStep::Checking => CHECK_LIMIT,
+            _ => self.reboot.timeout,
         };
-        let limit = limit.unwrap_or(self.reboot.timeout);
-        match outcome {
+        match self.is_step_complete(can_lose_machine) {
             Ok(()) => self.take_next_step(),
             Err(Obstacle::Failure(reason)) => self.fail(reason),
             Err(Obstacle::Wait(awaited)) => self.keep_waiting(awaited, limit, ""),
@@ -103,8 +95,24 @@ impl<'a> Planning<'a> {
                 self.keep_waiting(wait.to_string(), limit, remedy);
             }
         }
-        self.step.reboot = Some(self.reboot);
-        self.step
+        self.edit.reboot = Some(self.reboot);
+        self.edit
+    }
+
+    fn is_step_complete(&self, can_lose_machine: &dyn Fn() -> bool) -> Result<(), Obstacle> {
+        if let Some(user) = &self.reboot.cancelled_by {
+            return Err(Obstacle::Failure(format!("cancelled by {user}")));
+        }
+        if self.reboot.is_machine_removed {
+            let reason = "the machine was removed from the cluster".to_owned();
+            return Err(Obstacle::Failure(reason));
+        }
+        match self.turn.step {
+            RebootStep::Checking => self.check(can_lose_machine),
+            RebootStep::Draining => self.is_drained(),
+            RebootStep::Rebooting => self.has_rebooted(),
+            RebootStep::Returning => self.have_units_returned(),
+        }
     }
 
     /// Records what the step waits for, or fails the reboot at the limit.
@@ -152,24 +160,20 @@ impl<'a> Planning<'a> {
         let blocked = explainer.drain_blocked(self.machine);
         let mut waits = explainer.drain_waits(self.cluster, self.machine);
         let targets = self.cluster.targets.iter();
-        let moving =
-            targets.filter(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit));
-        // Name a unit that is free to move, or else one that waits for the budget. When none is
-        // left to move, ask whether the units that stay may stop.
-        match moving
+        let movable: Vec<&UnitName> = targets
+            .filter(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit))
             .map(|(unit, _)| unit)
-            .min_by_key(|unit| waits.contains_key(*unit))
-        {
-            Some(unit) => match waits.remove(unit) {
-                Some(wait) => Err(Obstacle::Budget(wait)),
-                None => wait(format!("{unit} to move")),
-            },
-            None => {
-                let waited = self.context.now.saturating_sub(self.turn.since);
-                self.may_stop(Cause::Reboot { waited })
-                    .map_err(Obstacle::Budget)
-            }
+            .collect();
+        if let Some(unit) = movable.iter().find(|unit| !waits.contains_key(**unit)) {
+            return wait(format!("{unit} to move"));
         }
+        if let Some(wait) = movable.first().and_then(|unit| waits.remove(*unit)) {
+            return Err(Obstacle::Budget(wait));
+        }
+        // the remaining units cannot move, and stop with the machine
+        let waited = self.context.now.saturating_sub(self.turn.since);
+        self.may_stop(Cause::Reboot { waited })
+            .map_err(Obstacle::Budget)
     }
 
     /// Asks the disruption budget about all units of the machine.
@@ -279,7 +283,7 @@ impl<'a> Planning<'a> {
                     .cloned()
                     .collect();
                 turn.cordon = cluster.cordons.get(machine).cloned();
-                remember(&mut self.step, cluster, machine, now);
+                remember(&mut self.edit, cluster, machine, now);
                 let units_at_a_time = 1;
                 self.cordon(Some(units_at_a_time));
                 self.record(
@@ -298,12 +302,12 @@ impl<'a> Planning<'a> {
                 else {
                     return self.fail("the command does not fit into a unit file".to_owned());
                 };
-                self.step.units.insert(name, Some(file));
+                self.edit.units.insert(name, Some(file));
                 RebootStep::Rebooting
             }
             RebootStep::Rebooting => {
                 self.destroy_job();
-                self.step
+                self.edit
                     .cordons
                     .insert(machine.clone(), turn.cordon.clone());
                 if let Some(record) = cluster.displaced.get(machine).cloned() {
@@ -312,7 +316,7 @@ impl<'a> Planning<'a> {
                         since: now,
                         ..record
                     };
-                    self.step.displaced.insert(machine.clone(), Some(record));
+                    self.edit.displaced.insert(machine.clone(), Some(record));
                 }
                 RebootStep::Returning
             }
@@ -330,14 +334,15 @@ impl<'a> Planning<'a> {
         });
     }
 
-    /// Ends the reboot. A machine that has not come through stays cordoned, and no further unit moves.
+    /// Ends the reboot. A machine that is draining or rebooting stays cordoned, and no further unit
+    /// moves.
     fn fail(&mut self, reason: String) {
         let is_cordoned = matches!(self.turn.step, RebootStep::Draining | RebootStep::Rebooting);
         if is_cordoned && !self.reboot.is_machine_removed {
             self.cordon(None);
         }
         if self.cluster.displaced.contains_key(self.machine) {
-            self.step.displaced.insert(self.machine.clone(), None);
+            self.edit.displaced.insert(self.machine.clone(), None);
         }
         // keep a failed job, so that its journal can be read
         if self.job_state().map(UnitState::activity) != Some(Activity::Failed) {
@@ -357,7 +362,7 @@ impl<'a> Planning<'a> {
             grace: drain.map_or(Duration::ZERO, |_| self.reboot.timeout),
             deadline: None,
         };
-        self.step.cordons.insert(self.machine.clone(), Some(cordon));
+        self.edit.cordons.insert(self.machine.clone(), Some(cordon));
     }
 
     /// The state of this reboot's job. A state with another hash is left over from an earlier
@@ -370,12 +375,12 @@ impl<'a> Planning<'a> {
 
     fn destroy_job(&mut self) {
         let job = reboot_job::name().filter(|job| self.cluster.units.contains_key(job));
-        self.step.units.extend(job.map(|job| (job, None)));
+        self.edit.units.extend(job.map(|job| (job, None)));
     }
 
     fn record(&mut self, kind: EventKind, reason: String) {
         let event = Event::new(kind).on_machine(self.machine);
-        self.step.events.push(event.with_reason(reason));
+        self.edit.events.push(event.with_reason(reason));
     }
 
     fn is_assigned_here(&self, unit: &UnitName) -> bool {

@@ -1,8 +1,8 @@
 //! Judges whether a target is healthy with the version or the order that it got.
 //!
-//! A *target* is a unit, or a global unit on one machine. Most of its conditions become a verdict
-//! only after they have lasted for a time: a running target is healthy after the settle time, and a
-//! starting one has failed after `UpdateTimeoutSec=`.
+//! A *target* is a unit, or a global unit on one machine. Its [`Condition`] is how it is doing at
+//! this moment. Most conditions become a verdict only after they have lasted for a time: a running
+//! target is healthy after the settle time, and a starting one has failed after `UpdateTimeoutSec=`.
 //!
 //! An *order* is a request to restart or reload a unit once, without changing its version.
 
@@ -42,7 +42,7 @@ impl Observer<'_> {
         let cluster = self.cluster;
         let mut condition = Condition::of(cluster, id, target, order);
         let (mut settle_time, mut failure_limit) = (settle_time, FAILURE_LIMIT);
-        // A running site counts as failing if the fronts should reach it and do not.
+        // A running unit with a domain counts as failing if the fronts should reach it and do not.
         if let (Condition::Up(machine), None) = (condition.clone(), order) {
             match self.required_reach(id, &machine, target) {
                 None | Some(Reach::Reached) => {}
@@ -58,8 +58,10 @@ impl Observer<'_> {
         }
         let timers = &mut self.memory.attempts;
         let attempt = (id.clone(), target.current, order.map(|order| order.serial));
-        let (attempt_timer, condition_timer) =
-            ((attempt.clone(), None), (attempt, Some(condition.clone())));
+        // The keys of two timers. One measures the whole attempt, across crashes and restarts. The
+        // other measures how long the present condition has lasted.
+        let attempt_timer = (attempt.clone(), None);
+        let condition_timer = (attempt, Some(condition.clone()));
         if !matches!(condition, Condition::Absent(_) | Condition::Postponed) {
             timers.run(attempt_timer.clone());
         }
@@ -145,8 +147,10 @@ impl Observer<'_> {
     }
 }
 
-/// How long the health check of a target may take to fail, if its verdict is older than the change: the
-/// unit has kept running through a reload, or has got another check.
+/// How long the health check needs to notice that a change has broken a target which kept running.
+///
+/// After a reload, or with another check, the unit is still ready from before. With an interval of
+/// 10 s, a timeout of 2 s and 3 failures, that proves nothing for 36 s. `None` after any other change.
 fn time_to_fail(
     cluster: &Cluster,
     id: &TargetId,
@@ -157,7 +161,7 @@ fn time_to_fail(
     let (old, new) = (file(target.from)?, file(target.current)?);
     let check_of = |file| Requirements::from_unit_file(&id.unit, file).health_check;
     let check = check_of(new)?;
-    let is_older = match UpdateAction::between(old, new) {
+    let is_readiness_stale = match UpdateAction::between(old, new) {
         UpdateAction::Restart => false,
         UpdateAction::Reload => true,
         UpdateAction::Keep => {
@@ -166,7 +170,7 @@ fn time_to_fail(
         }
     };
     let each = check.interval.saturating_add(check.timeout);
-    is_older.then(|| each.saturating_mul(check.failures).min(MAX_SETTLE_TIME))
+    is_readiness_stale.then(|| each.saturating_mul(check.failures).min(MAX_SETTLE_TIME))
 }
 
 /// `UpdateTimeoutSec=` of a version.

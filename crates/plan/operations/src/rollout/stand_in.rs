@@ -24,6 +24,9 @@ pub(super) type StandIns = BTreeMap<UnitName, Hash>;
 impl Step<'_> {
     /// Returns whether targets may change: no ready target has to stop, or the stand-in is healthy.
     /// If the stand-in fails, so does the rollout.
+    ///
+    /// Adds the stand-in to `needed`, which starts or keeps it. Before `web@1` stops for v2, a
+    /// stand-in starts with v2. It stays until `web@1` is healthy again.
     pub(super) fn has_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> bool {
         if let Some(has_doubles) = self.has_doubles(observer, needed) {
             return has_doubles;
@@ -36,10 +39,9 @@ impl Step<'_> {
         if is_name_taken {
             return true;
         }
-        let is_restoring = self.rollout.phase == Phase::Restoring;
         let next = self.next_stop();
-        // keep the present stand-in, whatever its version, because it may be the only instance that
-        // serves
+        // Keep the present stand-in, whatever its version, because it may be the only instance that
+        // serves: while a target changes, or while the remaining targets ask for no new stand-in.
         if let Some(present) = present
             && (self.is_changing() || (next.is_none() && self.is_due()))
         {
@@ -50,28 +52,36 @@ impl Step<'_> {
             return true;
         };
         needed.insert(name, version);
-        let Some(present) =
-            present.filter(|unit| unit.hash == version && unit.desired == DesiredState::Launched)
-        else {
+        let launched =
+            present.filter(|unit| unit.hash == version && unit.desired == DesiredState::Launched);
+        let Some(launched) = launched else {
             return false;
         };
-        let verdict = taken_port(self.cluster, present, &unit).map_or_else(
-            || observer.judge(present, self.rollout.settle_time),
-            Verdict::Failed,
-        );
+        self.judge_cover(observer, launched, unit)
+    }
+
+    /// Returns whether `unit` may stop, now that its stand-in is launched. Fails the rollout if the
+    /// stand-in cannot serve.
+    fn judge_cover(
+        &mut self,
+        observer: &mut Observer<'_>,
+        stand_in: &Unit,
+        unit: UnitName,
+    ) -> bool {
+        let verdict = match taken_port(self.cluster, stand_in, &unit) {
+            Some(failure) => Verdict::Failed(failure),
+            None => observer.judge(stand_in, self.rollout.settle_time),
+        };
+        let is_other_ready =
+            |id: &TargetId| id.unit != unit && readiness(self.cluster, id) == Readiness::Ready;
+        let has_ready_sibling = self.rollout.targets.keys().any(is_other_ready);
         match verdict {
             Verdict::Healthy => true,
             Verdict::Unsettled => false,
             // without room for a stand-in, the other instances cover for this one
-            Verdict::Pending(_)
-                if self.rollout.targets.keys().any(|id| {
-                    id.unit != unit && readiness(self.cluster, id) == Readiness::Ready
-                }) =>
-            {
-                true
-            }
+            Verdict::Pending(_) if has_ready_sibling => true,
             // go on without a stand-in, because a rollback must come to an end
-            _ if is_restoring => true,
+            _ if self.rollout.phase == Phase::Restoring => true,
             Verdict::Failed(failure) | Verdict::Pending(failure) => {
                 self.fail_for_stand_in(unit, failure);
                 false

@@ -58,7 +58,8 @@ pub(crate) struct UnknownUnit {
 
 /// Resolves all arguments, sends the files of the units that are to be submitted (`Files=`), and opens
 /// a watch on the units. `replace_up_to` is the highest desired state in which a unit file may be
-/// replaced; with `None`, a differing file only causes a warning.
+/// replaced; with `None`, a differing file only causes a warning. For example,
+/// `load --replace` replaces the file of a loaded unit, but not that of a launched one.
 ///
 /// # Errors
 /// If one argument cannot be resolved.
@@ -122,10 +123,11 @@ struct Resolver<'a> {
     client: &'a Client,
     /// With `--replace`: the highest desired state in which a unit file may be replaced.
     replace_up_to: Option<DesiredState>,
-    /// Templates that have been requested.
+    /// The templates requested so far; `None` for one that the cluster does not have.
     templates: HashMap<UnitName, Option<UnitFile>>,
     /// `None` in a simulation, which needs no versions of credentials.
     credentials: Option<CredentialVersions<'a>>,
+    /// The local files that the units name in `Files=`.
     trees: LocalTrees,
     quadlets: LocalQuadlets,
     /// Translates unit files to the chosen namespace, if there is one.
@@ -179,7 +181,7 @@ impl<'a> Resolver<'a> {
         argument: &UnitArgument,
         name: &UnitName,
     ) -> anyhow::Result<UnitFile> {
-        if let Some(file) = self.read_file(argument, &argument.path).await? {
+        if let Some(file) = self.read_for_cluster(argument, &argument.path).await? {
             return Ok(file);
         }
         let unknown = |message| UnknownUnit {
@@ -193,14 +195,14 @@ impl<'a> Resolver<'a> {
         };
         let local_path = argument.sibling(template.as_str());
         if let Some(file) = self.template_in_cluster(&template).await? {
-            if let Ok(Some(local)) = self.read_file(argument, &local_path).await
+            if let Ok(Some(local)) = self.read_for_cluster(argument, &local_path).await
                 && local.hash() != file.hash()
             {
                 warn_of_difference(&template, "template unit", &argument.path);
             }
             return Ok(instance_file(&file));
         }
-        let local = self.read_file(argument, &local_path).await?;
+        let local = self.read_for_cluster(argument, &local_path).await?;
         local.as_ref().map(instance_file).with_context(|| {
             unknown(format!(
                 "failed getting Unit({}) from template: unable to find template Unit({template}) \
@@ -287,20 +289,21 @@ impl<'a> Resolver<'a> {
         argument: &UnitArgument,
         name: &UnitName,
     ) -> anyhow::Result<(Option<UnitFile>, &'static str)> {
-        let own_file = self.read_file(argument, &argument.path).await?;
+        let own_file = self.read_for_cluster(argument, &argument.path).await?;
         match (own_file, name.template()) {
             (None, Some(template)) => {
                 let path = argument.sibling(template.as_str());
-                let file = self.read_file(argument, &path).await?;
+                let file = self.read_for_cluster(argument, &path).await?;
                 Ok((file.as_ref().map(instance_file), "template unit"))
             }
             (own_file, _) => Ok((own_file, "unit")),
         }
     }
 
-    /// Reads a local unit file, and adds the versions of its files and credentials. `None` if it
+    /// Reads a local unit file, and returns it as the cluster would store it: with the digest of
+    /// its `Files=`, the names of its namespace, and the versions of its credentials. `None` if it
     /// does not exist.
-    async fn read_file(
+    async fn read_for_cluster(
         &mut self,
         argument: &UnitArgument,
         path: &Path,

@@ -1,4 +1,8 @@
 //! The certificate that this machine uses now. It changes while fleetd runs if the CA is replaced.
+//!
+//! In a replacement, each machine first stores a certificate of the new CA, and later switches to
+//! it. If m3 is off only during the switch, it catches up in `follow`. If m3 has no such certificate,
+//! it has *missed* the CA: it can only note where it met a member with a later CA, for the operator.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,9 +21,9 @@ use super::greeting;
 const ALPN_PROTOCOLS: [&[u8]; 3] = [greeting::PROTOCOL, HTTP2, b"http/1.1"];
 pub(super) const HTTP2: &[u8] = b"h2";
 
-/// For how long a refusal by a member with a later CA is remembered. A machine without a leader
-/// connects more often.
-const REFUSAL_LIFETIME: Duration = Duration::from_secs(120);
+/// For how long a member with a later CA is remembered. A machine without a leader connects to the
+/// members at shorter intervals, which renews the note.
+const LATER_CA_MEMORY: Duration = Duration::from_secs(120);
 
 /// The machine's identity, as it is on the disk.
 pub struct CurrentIdentity {
@@ -27,15 +31,16 @@ pub struct CurrentIdentity {
     loaded: watch::Sender<Arc<Loaded>>,
     /// Held while the files change.
     files: Mutex<()>,
-    /// The member with a later CA that this machine has met last, and when.
-    refusal: watch::Sender<Option<(String, Instant)>>,
+    /// The address of the member with a later CA that this machine has met last, and when.
+    later_ca: watch::Sender<Option<(String, Instant)>>,
 }
 
 /// The identity at one time. Connections keep the certificate with which they began.
 pub(super) struct Loaded {
     pub(super) identity: Arc<MachineIdentity>,
-    /// That of the CA whose certificate the machine shows.
+    /// The cluster and the generation of the CA that has issued the certificate in use.
     pub(super) lineage: Lineage,
+    /// The key and the certificate for the new CA, during a replacement.
     pub(super) next: Option<NextIdentity>,
     pub(super) acceptor: TlsAcceptor,
     pub(super) connector: TlsConnector,
@@ -64,7 +69,7 @@ impl CurrentIdentity {
             directory: directory.to_owned(),
             loaded: watch::Sender::new(Arc::new(Loaded::new(identity, directory)?)),
             files: Mutex::default(),
-            refusal: watch::Sender::new(None),
+            later_ca: watch::Sender::new(None),
         })
     }
 
@@ -131,22 +136,22 @@ impl CurrentIdentity {
     /// Notes that the member at an address has a CA that this machine has missed.
     pub(super) fn note_later_authority(&self, address: &str) {
         let previous = self
-            .refusal
+            .later_ca
             .send_replace(Some((address.to_owned(), Instant::now())));
-        if previous.is_none_or(|(_, time)| time.elapsed() >= REFUSAL_LIFETIME) {
+        if previous.is_none_or(|(_, time)| time.elapsed() >= LATER_CA_MEMORY) {
             tracing::error!("{}", missed_ca_replacement(address));
         }
     }
 
     /// The address of a member with a CA that this machine has missed, if it has met one lately.
     pub fn later_authority(&self) -> Option<String> {
-        let (address, time) = self.refusal.borrow().clone()?;
-        (time.elapsed() < REFUSAL_LIFETIME).then_some(address)
+        let (address, time) = self.later_ca.borrow().clone()?;
+        (time.elapsed() < LATER_CA_MEMORY).then_some(address)
     }
 
     /// Waits until this machine has met a member with a CA that it has missed.
     pub async fn met_later_authority(&self) {
         // fails only if the sender is dropped, which `self` owns
-        _ = self.refusal.subscribe().wait_for(Option::is_some).await;
+        _ = self.later_ca.subscribe().wait_for(Option::is_some).await;
     }
 }

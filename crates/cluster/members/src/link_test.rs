@@ -58,20 +58,24 @@ async fn classify<S: Future<Output = Result<Duration, LinkState>>>(
     large: impl Future<Output = io::Result<()>>,
     large_again: impl Future<Output = io::Result<()>>,
 ) -> LinkState {
-    let large = async { timeout(LIMIT, large).await? };
-    let delayed = async {
-        sleep(SMALL_DELAY).await;
-        small().await
+    // `try_join!` returns at the first `Err`, so a working link does not wait for the small exchange
+    let stop_if_large_works = async {
+        match timeout(LIMIT, large).await {
+            Ok(Ok(())) => Err(LinkState::Works),
+            _ => Ok(()),
+        }
     };
-    // `try_join!` returns at the first `Err`. Turn a success of `large` into `Err(())`, so that a
-    // working link does not wait for the small exchange.
-    let first_round = tokio::try_join!(async { large.await.err().ok_or(()) }, async {
-        Ok(delayed.await)
-    });
-    let first = match first_round {
-        Err(()) => return LinkState::Works,
-        Ok((_, Err(state))) => return state,
-        Ok((_, Ok(duration))) => duration,
+    let delayed_small = async {
+        sleep(SMALL_DELAY).await;
+        Ok(small().await)
+    };
+    let small_result = match tokio::try_join!(stop_if_large_works, delayed_small) {
+        Ok(((), small_result)) => small_result,
+        Err(works) => return works,
+    };
+    let first = match small_result {
+        Ok(round_trip) => round_trip,
+        Err(state) => return state,
     };
     match tokio::join!(timeout(LIMIT, large_again), small()) {
         (Ok(Ok(())), _) => LinkState::Works,
@@ -79,8 +83,8 @@ async fn classify<S: Future<Output = Result<Duration, LinkState>>>(
         (Ok(Err(error)), _) => LinkState::Failed {
             error: error.to_string(),
         },
-        (Err(_), Ok(second)) if first.max(second) <= PROMPT => LinkState::LargePacketsLost,
-        (Err(_), Ok(_)) => LinkState::NoAnswer,
+        (Err(_timed_out), Ok(second)) if first.max(second) <= PROMPT => LinkState::LargePacketsLost,
+        (Err(_timed_out), Ok(_)) => LinkState::NoAnswer,
     }
 }
 

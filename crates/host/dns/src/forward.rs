@@ -21,6 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Asks the servers in their order. Returns the first conclusive reply, or else the last one.
 ///
+/// The next server is asked as soon as one fails, or after a second of silence. Earlier queries
+/// stay open: a reply of the first server after 1.5 s still counts.
+///
 /// # Errors
 /// No server has replied. The error is [`TimedOut`](io::ErrorKind::TimedOut) if one was silent.
 #[boxed::future]
@@ -29,26 +32,29 @@ pub async fn forward(
     transport: Transport,
     servers: &[SocketAddr],
 ) -> io::Result<Vec<u8>> {
-    let (mut servers, mut asked) = (servers.iter(), FuturesUnordered::new());
-    let (mut deadline, mut last) = (Instant::now(), Err(io::ErrorKind::NotFound.into()));
+    let mut unasked = servers.iter();
+    let mut open_queries = FuturesUnordered::new();
+    let mut deadline = Instant::now();
+    // the latest inconclusive reply, or else the latest error
+    let mut fallback = Err(io::ErrorKind::NotFound.into());
     loop {
-        let next = servers.next();
-        if let Some(server) = next {
-            asked.push(ask(*server, query, transport));
-            deadline = Instant::now()
-                + if servers.len() > 0 {
-                    HEAD_START
-                } else {
-                    TIMEOUT
-                };
+        let next_server = unasked.next();
+        if let Some(server) = next_server {
+            open_queries.push(ask(*server, query, transport));
+            let is_last = unasked.as_slice().is_empty();
+            deadline = Instant::now() + if is_last { TIMEOUT } else { HEAD_START };
         }
-        match timeout_at(deadline, asked.next()).await {
-            Ok(Some(Ok(reply))) if is_conclusive(&reply) => return Ok(reply),
-            Ok(Some(Ok(reply))) => last = Ok(reply),
-            Ok(Some(Err(error))) => last = last.or(Err(error)),
-            Ok(None) => return last,
-            Err(_) if next.is_some() => {}
-            Err(_) => return last.or(Err(io::ErrorKind::TimedOut.into())),
+        let Ok(finished) = timeout_at(deadline, open_queries.next()).await else {
+            if next_server.is_some() {
+                continue;
+            }
+            return fallback.or(Err(io::ErrorKind::TimedOut.into()));
+        };
+        match finished {
+            Some(Ok(reply)) if is_conclusive(&reply) => return Ok(reply),
+            Some(Ok(reply)) => fallback = Ok(reply),
+            Some(Err(error)) => fallback = fallback.or(Err(error)),
+            None => return fallback,
         }
     }
 }

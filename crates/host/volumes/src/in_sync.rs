@@ -1,10 +1,13 @@
 //! Records which replicas keep up with this machine, and which have returned. [`LagMeter`] decides.
 //!
-//! This is not the keeper's work, because a step of the keeper may take long while units write.
+//! The holder maintains two lists in the volume's record. If m1 holds the volume and m2 a replica:
 //!
-//! The *keeper* is the task that changes the volume's files. The holder *vouches* for a replica by
-//! listing it in the record as lacking at most `max_loss` of writes. A replica that has shut down
-//! is *departed*, and may not take the volume over until the holder has taken it off that list.
+//! - `in_sync`: m1 *vouches* for m2 by listing it while m2 lacks at most `max_loss` of writes.
+//! - `departed`: m2 lists itself when it shuts down, and may then take over only if it is known to
+//!   have all writes. m1 takes m2 off the list when m2 is back.
+//!
+//! This runs apart from the task that changes the volume's files, whose steps may take long while
+//! units write.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,7 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Volumes {
     /// Keeps one task running for each replicated volume that this machine holds, which watches the
-    /// lag of its replicas.
+    /// lag of its replicas. The task is replaced when the generation or `max_loss` changes.
     pub(crate) async fn vouch_for_replicas(&self) -> Infallible {
         let (mut changes, mut tasks) = (self.changes(), BTreeMap::new());
         loop {
@@ -55,17 +58,17 @@ impl Volumes {
         loop {
             // look more often while a replica is awaited, so that it counts as soon as it can
             let awaits_replica = self.record(&name).is_some_and(|record| {
-                let has_none = record
+                let none_in_sync = record
                     .in_sync
                     .is_none_or(|in_sync| in_sync.machines.is_empty());
-                !record.replicas.is_empty() && (has_none || !record.departed.is_empty())
+                !record.replicas.is_empty() && (none_in_sync || !record.departed.is_empty())
             });
-            sleep(LagMeter::interval(if awaits_replica {
-                Duration::ZERO
+            let pause = if awaits_replica {
+                LagMeter::interval(Duration::ZERO)
             } else {
-                max_loss
-            }))
-            .await;
+                LagMeter::interval(max_loss)
+            };
+            sleep(pause).await;
             while let Err(error) = self
                 .vouch(&name, max_loss, &mut meter, &mut looked_at)
                 .await
@@ -100,38 +103,37 @@ impl Volumes {
             (max_loss, self.registry.epoch()),
             (elapsed, unix_time()),
         );
-        if let Some(record) = records.managed(name)
-            && record.machine == self.machine
-            && let departed = still_departed(record, &cluster)
-            && (&record.in_sync, &record.departed) != (&in_sync, &departed)
-        {
-            // Note the attempt before the write. From now on, this machine must assume that the
-            // replica can take over, even if it never learns whether the write has succeeded.
-            if departed != record.departed {
-                self.readmitted_at
-                    .lock()
-                    .insert(name.clone(), record.revision);
-            }
-            let next = VolumeRecord {
-                in_sync,
-                departed,
-                ..record.clone()
-            };
-            anyhow::ensure!(
-                membership.put_volume(name, &next, None).await?,
-                "its record has changed"
-            );
-            let machines = Vec::from_iter(
-                next.in_sync
-                    .iter()
-                    .flat_map(|in_sync| &in_sync.machines)
-                    .map(MachineId::short),
-            );
-            if machines.is_empty() {
-                tracing::info!(volume = %name, "no replica keeps up");
-            } else {
-                tracing::info!(volume = %name, ?machines, "replicas in sync");
-            }
+        let held = records
+            .managed(name)
+            .filter(|record| record.machine == self.machine);
+        let Some(record) = held else {
+            return Ok(());
+        };
+        let departed = still_departed(record, &cluster);
+        let readmits_replica = departed != record.departed;
+        if !readmits_replica && in_sync == record.in_sync {
+            return Ok(());
+        }
+        // Note the attempt before the write. From now on, this machine must assume that the
+        // replica can take over, even if it never learns whether the write has succeeded.
+        if readmits_replica {
+            self.readmitted_at
+                .lock()
+                .insert(name.clone(), record.revision);
+        }
+        let next = VolumeRecord {
+            in_sync,
+            departed,
+            ..record.clone()
+        };
+        let is_written = membership.put_volume(name, &next, None).await?;
+        anyhow::ensure!(is_written, "its record has changed");
+        let machines = next.in_sync.iter().flat_map(|in_sync| &in_sync.machines);
+        let machines = Vec::from_iter(machines.map(MachineId::short));
+        if machines.is_empty() {
+            tracing::info!(volume = %name, "no replica keeps up");
+        } else {
+            tracing::info!(volume = %name, ?machines, "replicas in sync");
         }
         Ok(())
     }

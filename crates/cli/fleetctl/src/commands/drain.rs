@@ -94,12 +94,19 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         }
         return Ok(exit_code(succeeded));
     }
-    let mut all = try_join_all(
-        drains
-            .iter()
-            .map(|drain| drain.wait(client, options.deadline)),
-    );
-    let outcomes = match timeout(options.deadline.unwrap_or(Duration::MAX), &mut all).await {
+    let are_drained = wait_for_all(client, &drains, options.deadline).await?;
+    Ok(exit_code(succeeded && are_drained))
+}
+
+/// Waits until all drains have ended, and prints their results. Returns whether all have succeeded.
+async fn wait_for_all(
+    client: &Client,
+    drains: &[Drain],
+    deadline: Option<Duration>,
+) -> anyhow::Result<bool> {
+    let mut all = try_join_all(drains.iter().map(|drain| drain.wait(client, deadline)));
+    // this timeout only announces the deadline; the drains continue
+    let outcomes = match timeout(deadline.unwrap_or(Duration::MAX), &mut all).await {
         Ok(outcomes) => outcomes,
         Err(_elapsed) => {
             output::eprint("Deadline reached: moving all remaining units now");
@@ -109,27 +116,29 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let outcomes = outcomes.context("Error waiting for units")?;
     crate::problems::check_endpoints(client, &[]).await;
     let only_copies = crate::volumes::only_copies(client).await;
+    let mut succeeded = true;
     for (drain, is_drained) in drains.iter().zip(outcomes) {
-        let kept = only_copies
-            .iter()
-            .filter(|volume| volume.machine_id == drain.machine.id);
-        let kept = Vec::from_iter(
-            kept.map(|volume| format!("{} ({})", volume.name, volume.units.join(", "))),
-        );
         if !is_drained {
-            succeeded = false
-        } else if kept.is_empty() {
-            output::eprint(&format!("Machine {} drained", drain.machine))
+            succeeded = false;
+            continue;
+        }
+        let left_behind: Vec<String> = only_copies
+            .iter()
+            .filter(|volume| volume.machine_id == drain.machine.id)
+            .map(|volume| format!("{} ({})", volume.name, volume.units.join(", ")))
+            .collect();
+        if left_behind.is_empty() {
+            output::eprint(&format!("Machine {} drained", drain.machine));
         } else {
             crate::volumes::warn(&format!(
                 "the units have left machine {}, but it has the only copy of {}. Data moves only with a \
                  loaded unit that has VolumeMode=; see \"fleetctl volume list\"",
                 drain.machine,
-                kept.join(", ")
+                left_behind.join(", ")
             ));
         }
     }
-    Ok(exit_code(succeeded))
+    Ok(succeeded)
 }
 
 /// A machine that is being drained.
@@ -137,6 +146,8 @@ struct Drain {
     machine: MachineRef,
     /// The units of the machine when the drain started.
     units: Vec<String>,
+    /// `None` if the cluster is too old to record a drain as an operation. The command then follows
+    /// `units` itself.
     operation: Option<Operation>,
 }
 

@@ -92,8 +92,12 @@ impl FollowedRollouts {
                 self.services.remove(&rollout.service);
             }
             self.verb = rollout.verb.known();
-            // only restarts and reloads have a time limit for each turn
-            self.turn_began = self.verb.and(self.last_change);
+            let has_limit_per_turn = self.verb.is_some();
+            self.turn_began = if has_limit_per_turn {
+                self.last_change
+            } else {
+                None
+            };
             self.settle_time = self
                 .settle_time
                 .max(Duration::from_secs(rollout.settle_seconds));
@@ -105,22 +109,20 @@ impl FollowedRollouts {
 
     async fn print(&self, client: &Client, rollout: &Rollout, event: RolloutEvent) {
         let (service, addresses) = (&rollout.service, &self.addresses);
-        let why =
-            |units: &[String]| format!("see \"fleetctl why {}\"", units.first().unwrap_or(service));
-        output::eprint(&match (event, self.verb) {
+        let message = match (event, self.verb) {
             (RolloutEvent::Updated(unit, machines), _) => {
-                return self.print_success(&unit, &machines);
+                self.print_success(&unit, &machines);
+                return;
             }
             (RolloutEvent::Failed(failure), None) => failed(service, &failure, addresses),
-            (
-                RolloutEvent::Failed(RolloutFailure {
+            (RolloutEvent::Failed(failure), Some(verb)) => {
+                let RolloutFailure {
                     unit,
                     machine_id,
                     reason,
-                }),
-                Some(verb),
-            ) => {
-                // a unit of another service has ended the whole request
+                } = failure;
+                // If `db` fails in `restart db web`, the rollout of `web` ends with that failure
+                // too. Print it only for the rollout of `db`.
                 if rollout.units.iter().all(|target| target.name != unit) {
                     return;
                 }
@@ -138,23 +140,7 @@ impl FollowedRollouts {
                 };
                 format!("Did not {} {}{place}", rollout.verb, names(&units))
             }
-            (RolloutEvent::Pending(units), verb) => {
-                let (subject, object) = if units.len() == 1 {
-                    ("it", "it")
-                } else {
-                    ("they", "them")
-                };
-                let (list, why) = (names(&units), why(&units));
-                match verb {
-                    Some(verb) => {
-                        format!("Did not {verb} {list}: no machine can run {object} now; {why}")
-                    }
-                    None => format!(
-                        "Unable to start {list}: no machine can run {object} now; {subject} will start \
-                         with the new version once this is resolved; {why}"
-                    ),
-                }
-            }
+            (RolloutEvent::Pending(units), verb) => pending(service, &units, verb),
             (RolloutEvent::Superseded(units), Some(verb)) => {
                 format!(
                     "Did not {verb} {}: stopped or replaced meanwhile",
@@ -175,7 +161,8 @@ impl FollowedRollouts {
                 };
                 format!("Stopped waiting for {service}: {author} has requested another rollout")
             }
-        });
+        };
+        output::eprint(&message);
     }
 
     fn print_success(&self, unit: &str, machines: &[String]) {
@@ -245,7 +232,26 @@ impl FollowedRollouts {
     }
 }
 
-/// The message that the new version of a service is withdrawn.
+/// The message that no machine can run some units of a service.
+fn pending(service: &str, units: &[String], verb: Option<Verb>) -> String {
+    let (subject, object) = if units.len() == 1 {
+        ("it", "it")
+    } else {
+        ("they", "them")
+    };
+    let list = names(units);
+    let example = units.first().map_or(service, String::as_str);
+    let why = format!("see \"fleetctl why {example}\"");
+    match verb {
+        Some(verb) => format!("Did not {verb} {list}: no machine can run {object} now; {why}"),
+        None => format!(
+            "Unable to start {list}: no machine can run {object} now; {subject} will start \
+             with the new version once this is resolved; {why}"
+        ),
+    }
+}
+
+/// The message that the new version of a service is rolled back.
 pub(super) fn failed(
     service: &str,
     failure: &RolloutFailure,

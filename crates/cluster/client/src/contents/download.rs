@@ -50,12 +50,16 @@ impl Client {
         mut each: impl FnMut(Part<'_>) -> io::Result<()>,
     ) -> Result<(), TransferError> {
         let path = format!("/contents/{manifest}/download");
-        let (mut offset, mut hasher, mut retry) = (0, Hasher::default(), Retry::default());
+        let mut retry = Retry::default();
+        // `contents` shrinks as they arrive; `offset` and `hasher` cover the received part of the
+        // first one. If `[a, b, c]` breaks off 100 bytes into `b`, the next request asks for `b`
+        // from offset 100, and for `c`.
+        let (mut offset, mut hasher) = (0, Hasher::default());
         while !contents.is_empty() {
             let page = contents.iter().take(CONTENTS_PER_REQUEST);
             let mut wanted = Vec::from_iter(page.map(|it| MissingContent::new(*it, 0)));
             wanted[0].offset = offset;
-            let remaining = contents.len() - wanted.len();
+            let count_after_page = contents.len() - wanted.len();
             let mut accept = |part: Part<'_>| {
                 // the server skips a content that it finds damaged, and fetches it for the next request
                 if contents.first() != Some(&part.content) || part.offset != offset {
@@ -64,7 +68,8 @@ impl Client {
                 hasher.update(part.bytes);
                 offset = part.end();
                 if part.is_last() {
-                    if std::mem::take(&mut hasher).finish() != part.content.digest {
+                    let received_digest = std::mem::take(&mut hasher).finish();
+                    if received_digest != part.content.digest {
                         return Err(TransferError::Damaged(part.content.digest));
                     }
                     (contents, offset) = (&contents[1..], 0);
@@ -74,7 +79,7 @@ impl Client {
             };
             let request = self.post(&path).json(&wanted).slow();
             match self.receive_parts(&request, &mut accept).await {
-                Ok(()) if contents.len() <= remaining => {}
+                Ok(()) if contents.len() <= count_after_page => {}
                 Ok(()) => retry.after(TransferError::Interrupted).await?,
                 Err(error) => retry.after(error).await?,
             }

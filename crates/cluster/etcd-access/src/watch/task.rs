@@ -4,10 +4,10 @@
 //! When a stream breaks, the next one continues where it ended. The range is listed again if
 //!
 //! - etcd has compacted the next revision, or
-//! - etcd was rolled back. Its revision may have grown beyond the known one again in the meantime.
-//!   So the task compares the record that it saw last with what etcd had at that revision. A record
-//!   that is the same in both histories proves little; small ranges are therefore listed after
-//!   every disconnect.
+//! - etcd was rolled back. Its revision does not always show that: the watch is at 100, etcd is
+//!   restored to 80, and is at 110 when the watch reconnects. So `history` compares the record that
+//!   was delivered last with what etcd has at 100. That record may be the same in both histories,
+//!   so small ranges are listed after every disconnect.
 //!
 //! A stream can also *stall*: it stays open, but misses a change. The range is then listed again
 //! too. This happens behind etcd's gRPC proxy, where each watch therefore gets a range end of its
@@ -52,9 +52,9 @@ pub(super) struct WatchTask {
     relist: Relist,
     updates: mpsc::Sender<RangeUpdate>,
     is_connected: Arc<AtomicBool>,
-    /// The first revision that has not been delivered.
+    /// The first revision that has not been delivered; 0 before the first list.
     next_revision: i64,
-    /// Changes up to this revision are not part of the watch.
+    /// For a watch that began without a list, the revision after which it began. 0 after a list.
     initial_revision: i64,
     /// The latest change in the range that was delivered.
     last_change: Option<KeyChange>,
@@ -114,7 +114,14 @@ impl WatchTask {
         if skips_first_list && !self.watch().await {
             return;
         }
-        while self.list().await && self.watch().await {}
+        loop {
+            if !self.list().await {
+                return;
+            }
+            if !self.watch().await {
+                return;
+            }
+        }
     }
 
     /// Lists the range and delivers the snapshot. Returns false if the receiver was dropped.
@@ -300,12 +307,13 @@ impl WatchTask {
     /// Only the first failure of an outage is a warning. A refusal is a warning each time.
     fn log_failure(&mut self, error: &Error) {
         self.etcd.health.note_failure(&self.activity, error);
-        self.is_outage_logged &= error.is_unreachable();
+        let is_known_outage = self.is_outage_logged && error.is_unreachable();
+        self.is_outage_logged = true;
         let error = error as &dyn std::error::Error;
-        if !std::mem::replace(&mut self.is_outage_logged, true) {
-            tracing::warn!(error, "lost the connection to the store, reconnecting")
-        } else {
+        if is_known_outage {
             tracing::debug!(error, "cannot reconnect to the store yet")
+        } else {
+            tracing::warn!(error, "lost the connection to the store, reconnecting")
         }
     }
 }

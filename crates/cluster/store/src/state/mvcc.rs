@@ -4,6 +4,9 @@
 //! As in etcd, each command that writes increments the revision of the whole store, and a deletion
 //! is a record as well (a *tombstone*). A compaction at revision C keeps the last version of each
 //! key up to C, unless it is a tombstone of an earlier revision.
+//!
+//! For example, a key is written at 3 and 5, and deleted at 8. A compaction at 6 keeps 5 and 8. One
+//! at 8 keeps only the tombstone, which a watch from 8 on must receive. One at 9 removes the key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +24,7 @@ const RECORD_OVERHEAD: usize = 256;
 #[derive(Debug, Clone)]
 pub(crate) struct MvccStore {
     revision: i64,
+    /// The revision of the last compaction; -1 if there was none.
     compacted: i64,
     /// The versions of each key, oldest first. Never empty.
     keys: BTreeMap<Bytes, Vec<Arc<Record>>>,
@@ -118,12 +122,14 @@ impl MvccStore {
         self.revision = revision;
         self.bytes += record.size();
         let versions = self.keys.entry(record.kv.key.clone()).or_default();
-        // a compaction at this revision removes the previous version, and a tombstone
-        let before = versions.last().filter(|before| !before.is_tombstone());
-        let gone = Some(&record).filter(|record| record.is_tombstone());
-        let reclaimable = before.into_iter().chain(gone).map(|record| record.size());
         if revision > self.compacted {
-            self.reclaimable.add(revision, reclaimable.sum());
+            // a value becomes reclaimable when it is replaced, and a tombstone at once
+            let replaced_value = versions.last().filter(|last| !last.is_tombstone());
+            let mut reclaimable = replaced_value.map_or(0, |value| value.size());
+            if record.is_tombstone() {
+                reclaimable += record.size();
+            }
+            self.reclaimable.add(revision, reclaimable);
         }
         versions.push(record.clone());
         if revision >= self.compacted {
@@ -221,7 +227,8 @@ impl MvccStore {
         }
     }
 
-    /// Removes the history that no watch can read any more.
+    /// Removes the history that no watch can read any more. The records of the compacted revision
+    /// itself stay, as far as `keys` still has them.
     fn trim_history(&mut self) {
         let (keys, compacted) = (&self.keys, self.compacted);
         let old = self
@@ -230,7 +237,7 @@ impl MvccStore {
         let kept: Vec<_> = self
             .history
             .drain(..old)
-            .filter(|record| record.kv.mod_revision == compacted && known(keys, record))
+            .filter(|record| record.kv.mod_revision == compacted && is_stored(keys, record))
             .collect();
         kept.into_iter()
             .rev()
@@ -246,7 +253,7 @@ fn live(versions: &[Arc<Record>], revision: i64) -> Option<&KeyValue> {
     (!last.is_tombstone()).then_some(&last.kv)
 }
 
-fn known(keys: &BTreeMap<Bytes, Vec<Arc<Record>>>, record: &Arc<Record>) -> bool {
+fn is_stored(keys: &BTreeMap<Bytes, Vec<Arc<Record>>>, record: &Arc<Record>) -> bool {
     keys.get(&record.kv.key)
         .is_some_and(|versions| versions.iter().any(|v| Arc::ptr_eq(v, record)))
 }

@@ -15,6 +15,13 @@ use crate::credentials::read_credentials;
 use crate::failure::systemd_failure;
 use crate::unit_files::{Contents, Credentials, Generated, UnitFiles};
 
+/// What a write has done to the drop-ins of a unit.
+#[derive(Clone, Copy)]
+enum DropIns {
+    Changed,
+    Unchanged,
+}
+
 impl Agent {
     /// Writes the unit files of a batch, and notes each outcome in `results`. Returns whether
     /// systemd must reload its files, because it may not notice the changed drop-ins.
@@ -30,8 +37,45 @@ impl Agent {
             return false;
         }
         let names: Vec<UnitName> = accepted.iter().map(name).collect();
+        let written = self.write_to_disk(batch, accepted, generated).await;
+        let with_new_drop_ins: BTreeSet<&UnitName> = names
+            .iter()
+            .zip(&written)
+            .filter(|(_, written)| matches!(written, Ok(DropIns::Changed)))
+            .map(|(name, _)| name)
+            .collect();
+        let specs = versions.iter().map(|version| &version.spec);
+        let specs =
+            Vec::from_iter(specs.filter(|spec| with_new_drop_ins.contains(&spec.names.record)));
+        let must_reload = may_miss_drop_ins(self.systemd(), &self.files, &specs).await;
+        for (name, written) in names.iter().zip(written) {
+            let install_problem = None;
+            match written {
+                Ok(_) => results.set_change(name, FileChange::Written { install_problem }),
+                Err(failure) => {
+                    // The files may be half written. That matters only if they are fleetd's: any
+                    // other unit with this name must not be stopped or removed.
+                    if self.files.is_managed(name) {
+                        results.set_change(name, FileChange::Uncertain);
+                    }
+                    results.set_outcome(name, Outcome::Failed(failure));
+                }
+            }
+        }
+        must_reload
+    }
+
+    /// Fetches the credentials of `versions`, and writes their files on a blocking thread. Returns
+    /// one result for each version, in their order.
+    async fn write_to_disk(
+        &self,
+        batch: &FileBatch,
+        versions: Vec<Arc<Version>>,
+        generated: BTreeMap<UnitName, Generated>,
+    ) -> Vec<Result<DropIns, Failure>> {
+        let count = versions.len();
         let credentials =
-            read_credentials(self.credentials.as_deref(), &self.files, &accepted).await;
+            read_credentials(self.credentials.as_deref(), &self.files, &versions).await;
         let (files, running) = (Arc::clone(&self.files), batch.running.clone());
         let written = run_blocking(move || {
             let no_credentials = Ok(Credentials::new());
@@ -46,36 +90,12 @@ impl Agent {
                 };
                 write_file(&files, &contents, running.contains_key(name))
             };
-            Vec::from_iter(accepted.iter().map(write))
+            Vec::from_iter(versions.iter().map(write))
         });
-        let written = written.await.unwrap_or_else(|error| {
+        written.await.unwrap_or_else(|error| {
             let failure = Failure::transient(format!("cannot write unit files: {error}"));
-            vec![Err(failure); names.len()]
-        });
-        let with_new_drop_ins = names
-            .iter()
-            .zip(&written)
-            .filter(|(_, written)| **written == Ok(true));
-        let with_new_drop_ins = BTreeSet::from_iter(with_new_drop_ins.map(|(name, _)| name));
-        let specs = versions.iter().map(|version| &version.spec);
-        let specs =
-            Vec::from_iter(specs.filter(|spec| with_new_drop_ins.contains(&spec.names.record)));
-        let must_reload = may_miss_drop_ins(self.systemd(), &self.files, &specs).await;
-        for (name, written) in names.iter().zip(written) {
-            let install_problem = None;
-            match written {
-                Ok(_) => results.set_change(name, FileChange::Written { install_problem }),
-                Err(failure) => {
-                    // only for a managed unit: any other unit with this name is not fleetd's to
-                    // stop or remove
-                    if self.files.is_managed(name) {
-                        results.set_change(name, FileChange::Uncertain);
-                    }
-                    results.set_outcome(name, Outcome::Failed(failure));
-                }
-            }
-        }
-        must_reload
+            vec![Err(failure); count]
+        })
     }
 
     /// Returns the unit files of the Quadlets among the versions.
@@ -120,18 +140,23 @@ impl Agent {
     }
 }
 
-/// Writes the files of one unit. Returns whether its drop-ins have changed.
+/// Writes the files of one unit.
 fn write_file(
     files: &UnitFiles,
     contents: &Contents<'_>,
     keeps_running: bool,
-) -> Result<bool, Failure> {
+) -> Result<DropIns, Failure> {
     let name = contents.unit();
     tracing::info!(unit = %name, hash = %contents.version.hash, "writing unit file");
-    // remove the mark first: if this process ends before the unit is started, the next agent must
-    // not take it for started
+    // The launch mark is a file which says that the unit was started. Remove it first: if fleetd
+    // ends after the write, the next agent must not take the new version for started.
     if !keeps_running {
         files.remove_launch_mark(name)?;
     }
-    Ok(files.write(contents)?)
+    let has_new_drop_ins = files.write(contents)?;
+    Ok(if has_new_drop_ins {
+        DropIns::Changed
+    } else {
+        DropIns::Unchanged
+    })
 }

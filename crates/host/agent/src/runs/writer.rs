@@ -1,4 +1,8 @@
 //! Writes this machine's run logs, and adds the last line of each run.
+//!
+//! A *run log* is the record with the latest runs of a job on one machine. When a run ends, its
+//! result is written first. Its last line of output is then read from the journal, and written as
+//! a further update.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -105,11 +109,9 @@ impl RunWriter {
         for (unit, log) in changed {
             for run in log.runs {
                 let has_output = matches!(run.result, RunResult::Succeeded | RunResult::Failed);
-                let updates = [
-                    RunUpdate::Latest(Some(run.clone())),
-                    RunUpdate::Ended(run.clone()),
-                ];
-                if has_output && updates.iter().any(|update| is_written(&unit, update)) {
+                let is_just_written = is_written(&unit, &RunUpdate::Latest(Some(run.clone())))
+                    || is_written(&unit, &RunUpdate::Ended(run.clone()));
+                if has_output && is_just_written {
                     let runs = pending.without_line.entry(unit.clone()).or_default();
                     push_bounded(runs, run, MAX_RUNS);
                     self.has_work.notify_one();
@@ -126,6 +128,7 @@ impl RunWriter {
         machine: &MachineId,
         systemd: &dyn Systemd,
     ) -> Result<(), records::Error> {
+        // take the list before the flush, so that the records have the stamps of all these timers
         let timers = Vec::from_iter(self.pending.lock().removed_timers.clone());
         self.flush(machine).await?;
         if let Some(stamps) = systemd.timer_stamps() {
@@ -135,6 +138,12 @@ impl RunWriter {
             .lock()
             .removed_timers
             .retain(|timer| !timers.contains(timer));
+        self.queue_journal_updates(systemd).await;
+        self.flush(machine).await
+    }
+
+    /// Reads the missing results and last lines from the journal, and queues them as updates.
+    async fn queue_journal_updates(&self, systemd: &dyn Systemd) {
         let without_result = std::mem::take(&mut self.pending.lock().without_result);
         for (unit, periods) in without_result {
             for period in periods {
@@ -151,7 +160,6 @@ impl RunWriter {
                 }
             }
         }
-        self.flush(machine).await
     }
 }
 

@@ -13,8 +13,8 @@ use tokio::time::sleep_until;
 
 use crate::notify;
 
-/// The lease for `agent_ttl=auto`. Addresses and fenced units must outlast the time between two
-/// renewals and two rounds of an election in the store.
+/// The lease for `agent_ttl=auto`. Addresses and fenced units end with it, so it must outlast the
+/// pause between two renewals plus two rounds of an election in the store.
 const TTL: Duration = Duration::from_secs(6);
 /// etcd takes longer to elect a leader, and a renewal may have to try several servers.
 const TTL_WITH_ETCD: Duration = Duration::from_secs(9);

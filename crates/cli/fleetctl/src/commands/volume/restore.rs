@@ -73,7 +73,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     Ok(())
 }
 
+/// Returns the message about the result.
 async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Result<String> {
+    // in the API, an empty machine or backup leaves the choice to the cluster
     let machine = match &options.machine {
         Some(text) => machines::find_live(client, text).await?.id,
         None => String::new(),
@@ -90,23 +92,8 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
         ));
     }
     let from = options.from.as_deref().map(whole_name);
-    let named = options.backup.clone().unwrap_or_default();
     let owner = from.as_deref().unwrap_or(unit);
-    let (backup, which) = match find_backup(client, owner, &named, &machine).await {
-        Some(found) => {
-            let which = format!(
-                "backup {} ({})",
-                found.short_id(),
-                timestamp::format_with_age(found.time)
-            );
-            (found.id, which)
-        }
-        None if options.dry_run => {
-            bail!("no backup fits; name one from \"fleetctl volume backups {owner}\"")
-        }
-        None if named.is_empty() => (named, "the latest backup".to_owned()),
-        None => (named.clone(), format!("backup {named}")),
-    };
+    let ChosenBackup { id, description } = choose_backup(client, owner, &machine, options).await?;
     let source = from
         .as_ref()
         .map(|unit| format!(" of {unit}"))
@@ -114,17 +101,19 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
     crate::proposal::warn_of_replacing(client, unit).await?;
     if options.dry_run {
         return Ok(format!(
-            "Unit {unit} would be restored from {which}{source}"
+            "Unit {unit} would be restored from {description}{source}"
         ));
     }
     if options.yes {
-        output::eprint(&format!("Restoring {unit} from {which}{source}"));
+        output::eprint(&format!("Restoring {unit} from {description}{source}"));
     } else {
-        confirm::ask(&format!("Replace the data of {unit} with {which}{source}?"))?;
+        confirm::ask(&format!(
+            "Replace the data of {unit} with {description}{source}?"
+        ))?;
     }
     let action = VolumeAction::Restore {
         unit: unit.to_owned(),
-        backup,
+        backup: id,
         from: from.unwrap_or_default(),
     };
     let earlier = restores(client, unit).await;
@@ -132,8 +121,11 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
     let replaced = super::replace::replace_data(client, unit, action, &machine, restarts).await;
     let backup = match replaced {
         Err(error) if error.is::<volumes::ConnectionLost>() => {
-            follow_record(client, unit, earlier).await.ok_or(error)??;
-            which
+            match poll_outcome(client, unit, earlier).await {
+                Some(Ok(())) => description,
+                Some(Err(failure)) => return Err(failure),
+                None => return Err(error),
+            }
         }
         result => result?,
     };
@@ -155,7 +147,7 @@ async fn restores(client: &Client, unit: &str) -> Option<Vec<Operation>> {
 /// Finds the outcome of a restore after its connection was lost, by polling the list of operations.
 /// `None` if the server stays away, or if there is not exactly one restore after the `earlier`
 /// ones.
-async fn follow_record(
+async fn poll_outcome(
     client: &Client,
     unit: &str,
     earlier: Option<Vec<Operation>>,
@@ -185,40 +177,75 @@ async fn follow_record(
     None
 }
 
-/// Returns the backup whose ID begins with `id`. Without an ID, it shows the candidates, and returns the one
-/// that the cluster would choose.
-async fn find_backup(client: &Client, unit: &str, id: &str, machine: &str) -> Option<VolumeBackup> {
-    // a failure here does not end the restore: the unit's machine may still reach the backups
-    let listed = backups::fetch(client, unit, machine).await;
-    if !id.is_empty() {
-        let mut matching = listed
-            .ok()?
-            .into_iter()
-            .filter(|backup| backup.id.starts_with(id));
-        return matching
-            .next()
-            // an ambiguous prefix selects no backup
-            .filter(|first| matching.all(|other| other.id == first.id));
+/// The backup that a restore asks for.
+struct ChosenBackup {
+    /// Empty if the cluster is to choose the latest backup.
+    id: String,
+    /// What messages call it, such as `the latest backup`.
+    description: String,
+}
+
+/// Looks up the backup of `unit` that the options select. If that fails, the user's choice is
+/// passed on unchecked, because the unit's machine may still reach the backups.
+async fn choose_backup(
+    client: &Client,
+    unit: &str,
+    machine: &str,
+    options: &Options,
+) -> anyhow::Result<ChosenBackup> {
+    let named = options.backup.clone().unwrap_or_default();
+    let found = match backups::fetch(client, unit, machine).await {
+        Ok(all) if named.is_empty() => {
+            print_candidates(&all);
+            all.into_iter().find(|backup| backup.latest)
+        }
+        Ok(all) => find_by_prefix(all, &named),
+        Err(error) => {
+            if named.is_empty() {
+                warnings::warn(&WarningKind::NoBackup.says(format!("{error:#}")));
+            }
+            None
+        }
+    };
+    let description = match &found {
+        Some(found) => format!(
+            "backup {} ({})",
+            found.short_id(),
+            timestamp::format_with_age(found.time)
+        ),
+        None if options.dry_run => {
+            bail!("no backup fits; name one from \"fleetctl volume backups {unit}\"")
+        }
+        None if named.is_empty() => "the latest backup".to_owned(),
+        None => format!("backup {named}"),
+    };
+    let id = found.map_or(named, |found| found.id);
+    Ok(ChosenBackup { id, description })
+}
+
+/// Returns the backup whose ID begins with `prefix`, unless the prefix is ambiguous.
+fn find_by_prefix(all: Vec<VolumeBackup>, prefix: &str) -> Option<VolumeBackup> {
+    let mut matching = all
+        .into_iter()
+        .filter(|backup| backup.id.starts_with(prefix));
+    let first = matching.next()?;
+    let is_unique = matching.all(|other| other.id == first.id);
+    is_unique.then_some(first)
+}
+
+/// Shows the cluster's choice, and the last few backups of each series. `all` has the oldest first.
+fn print_candidates(all: &[VolumeBackup]) {
+    let mut candidates = Vec::new();
+    for (index, backup) in all.iter().enumerate() {
+        let newer = all[index + 1..].iter();
+        let newer_in_series = newer.filter(|other| other.series == backup.series).count();
+        if backup.latest || newer_in_series < CANDIDATES {
+            candidates.push(backup.clone());
+        }
     }
-    let all = listed
-        .inspect_err(|error| warnings::warn(&WarningKind::NoBackup.says(format!("{error:#}"))))
-        .ok()?;
-    // Show the cluster's choice, and the last few backups of each series. `all` has the oldest
-    // first, so the count below is 1 for the newest of a series.
-    let recent = all.iter().enumerate().filter(|(index, backup)| {
-        backup.latest
-            || all[*index..]
-                .iter()
-                .filter(|other| other.series == backup.series)
-                .count()
-                <= CANDIDATES
-    });
-    if !all.is_empty() {
-        output::eprint(&backups::table(&Vec::from_iter(
-            recent.map(|(_, backup)| backup.clone()),
-        )));
+    if !candidates.is_empty() {
+        output::eprint(&backups::table(&candidates));
     }
-    all.into_iter().find(|backup| backup.latest)
 }
 
 /// Downloads a backup, and unpacks it into a new directory with tar. A directory that is left after

@@ -51,14 +51,9 @@ pub(crate) async fn describe(
         None => super::etcd_status::describe(api, cluster).await,
     };
     status.ca_replacement = describe_ca_replacement(&cluster.access_list.subscribe().borrow());
-    // Look for signs that the cluster has continued without this machine: a member with a later CA,
-    // or a machine that has a leader and is missing from this one's list of members.
-    if !status.writable {
-        status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
-    }
-    if status.members.iter().all(|member| !member.leader) && status.removed_by.is_empty() {
-        status.continues_at = cluster.find_unlisted_cluster().await.unwrap_or_default();
-    }
+    add_signs_of_exclusion(cluster, &mut status).await;
+    // Three lookups run at once: the members' reports, the recorded problems, and `complete`. The
+    // first two are only for a diagnosis, and read a copy because `complete` changes `status`.
     let known = status.clone();
     let reports = async {
         match diagnosis? {
@@ -84,7 +79,20 @@ pub(crate) async fn describe(
     Ok(status)
 }
 
-/// Whether this machine can read the records now. The reads of one that is behind wait for its disk.
+/// Adds signs that the cluster has continued without this machine: a member with a later CA, or a
+/// machine that has a leader and is missing from this one's list of members.
+async fn add_signs_of_exclusion(cluster: &ClusterHandle, status: &mut ClusterStatus) {
+    if !status.writable {
+        status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
+    }
+    let has_leader = status.members.iter().any(|member| member.leader);
+    if !has_leader && status.removed_by.is_empty() {
+        status.continues_at = cluster.find_unlisted_cluster().await.unwrap_or_default();
+    }
+}
+
+/// Whether this machine can read the records now. If its copy of the store is behind, a read would
+/// wait until its disk has caught up.
 fn can_read_records(status: &ClusterStatus) -> bool {
     let is_behind = |member: &Member| member.behind && member.machine_id == status.machine_id;
     status.writable && !status.members.iter().any(is_behind)
@@ -99,11 +107,13 @@ async fn complete(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus
         // without a leader, which hears from all members, try to connect to each of them
         let members = status.members.iter_mut();
         let connections = join_all(members.map(|member| connect(cluster, member)));
-        status.down = tokio::join!(lease_bound(api), connections).0;
+        let (down, _) = tokio::join!(lease_bound(api), connections);
+        status.down = down;
     }
 }
 
-/// The addresses and fenced units that machines had when this one last heard from a leader.
+/// The addresses and fenced units that machines had when this one last heard from a leader. They
+/// end with their machines' leases, so they are down while the store has no leader.
 async fn lease_bound(api: &Api) -> Option<LeaseBound> {
     let claims = timeout(CONNECT_TIMEOUT, api.registry.last_known_claims());
     let mut bound = LeaseBound::default();

@@ -69,7 +69,7 @@ pub(crate) fn only_copies_on_drained_machines(effects: &Effects<'_>) -> Vec<Find
     if drained.is_empty() {
         return Vec::new();
     }
-    let stays = |volume: &Volume| {
+    let is_left_unnoticed = |volume: &Volume| {
         let mut targets = volume
             .units
             .iter()
@@ -82,7 +82,9 @@ pub(crate) fn only_copies_on_drained_machines(effects: &Effects<'_>) -> Vec<Find
     };
     let mut volumes = effects.volumes();
     volumes.retain(|volume| {
-        drained.contains(&volume.machine_id.as_str()) && volume.is_only_copy() && stays(volume)
+        drained.contains(&volume.machine_id.as_str())
+            && volume.is_only_copy()
+            && is_left_unnoticed(volume)
     });
     let warnings = volumes.iter().map(|volume| {
         WarningKind::DataAtRisk.says(format!(
@@ -161,6 +163,7 @@ fn voluntary_moves<'a>(effects: &'a Effects<'_>) -> impl Iterator<Item = &'a Mov
     })
 }
 
+/// The unit of a move, if it is sticky and leaves a machine. A first placement leaves none.
 fn sticky_unit(effects: &Effects<'_>, step: &Move) -> Option<StickyUnit> {
     step.from
         .as_ref()
@@ -183,11 +186,13 @@ fn machine_with_data<'a>(
         let has_run = present.units.get(&step.unit)?.desired == DesiredState::Launched;
         return (has_run || directory(present, from, volume).is_some()).then_some(from);
     }
-    // Count a directory as the unit's own if its last user no longer exists, because that may be
-    // this unit under its former name. A directory that all instances have is an exception.
+    // The unit has no machine yet, or the volume is new to it. Search for a directory that it has
+    // used earlier. If `db` is renamed to `pg`, the directory of `db` counts as that of `pg`. But a
+    // path that all instances use may have the data of a removed instance.
     let is_own = |user: &UnitName| {
-        *user == step.unit
-            || !(effects.after.units.contains_key(user) || unit_volumes.is_common_to_instances)
+        let is_gone = !effects.after.units.contains_key(user);
+        let may_be_former_name = is_gone && !unit_volumes.is_common_to_instances;
+        *user == step.unit || may_be_former_name
     };
     let own = present.volumes.inventories.keys().filter_map(|machine| {
         let entry = directory(present, machine, volume)?;

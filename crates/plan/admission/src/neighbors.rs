@@ -4,6 +4,10 @@
 //! Each finding names the unit that is affected, so the API can refuse a user who is limited to
 //! other namespaces. Other callers get a warning only if a request within namespaces has an effect
 //! outside of them.
+//!
+//! For example, a request for `staging--db` also stops `prod--web`. A user who is limited to
+//! `staging` is refused, and an administrator is warned. A request that also names a unit without a
+//! namespace gets no warning.
 
 use std::collections::BTreeSet;
 
@@ -92,16 +96,28 @@ pub(crate) fn threatened_units(effects: &Effects<'_>) -> Vec<Finding> {
 /// A new `Conflicts=` of `[X-Fleet]` keeps units of other namespaces from the unit's machine.
 pub(crate) fn excluded_units(effects: &Effects<'_>) -> Vec<Finding> {
     let home = Home::of(effects);
-    let findings = effects.new_files.keys().filter_map(|unit| {
+    let mut findings: Vec<Finding> = Vec::new();
+    for unit in effects.new_files.keys() {
+        let Some(new) = options(&effects.after, unit).filter(|new| new.namespace.is_some()) else {
+            continue;
+        };
         let known = options(effects.present, unit).map_or(&[][..], |old| &old.conflicts);
-        let patterns = &options(&effects.after, unit).filter(|new| new.namespace.is_some())?.conflicts;
-        let excluded = patterns.iter().filter(|pattern| !known.contains(pattern)).find_map(|pattern| {
-            effects.after.units.keys().find(|other| home.lacks(other) && glob::matches(pattern, other.as_str()))
-        })?;
-        let text = format!("Conflicts= of {unit} also keeps units outside of the namespace from its machine, such as {excluded}");
-        Some(WarningKind::OutsideNamespace.says(text).into())
-    });
-    findings.collect()
+        let mut added = new
+            .conflicts
+            .iter()
+            .filter(|pattern| !known.contains(pattern));
+        let excluded = added.find_map(|pattern| {
+            let mut others = effects.after.units.keys();
+            others.find(|other| home.lacks(other) && glob::matches(pattern, other.as_str()))
+        });
+        if let Some(excluded) = excluded {
+            let text = format!(
+                "Conflicts= of {unit} also keeps units outside of the namespace from its machine, such as {excluded}"
+            );
+            findings.push(WarningKind::OutsideNamespace.says(text).into());
+        }
+    }
+    findings
 }
 
 /// A unit of a namespace would come to a machine on which a unit outside of it has the same `Port=`. It
@@ -174,13 +190,16 @@ pub(crate) fn claimed_volumes(effects: &Effects<'_>) -> Vec<Finding> {
         let Some(new) = options(&effects.after, unit).filter(|new| new.namespace.is_some()) else {
             continue;
         };
-        // Skip the volumes that the unit has already, unless the change makes them managed.
-        let known = options(effects.present, unit)
-            .filter(|old| old.managed_volumes().is_some() || new.managed_volumes().is_none());
-        // another unit may have taken the volume while this one was inactive
-        let known =
-            known.filter(|_| is_loaded(effects.present, unit) || !is_loaded(&effects.after, unit));
-        let known = known.map_or(&[][..], Requirements::volume_names);
+        let old = options(effects.present, unit);
+        let becomes_managed = new.managed_volumes().is_some()
+            && old.is_some_and(|old| old.managed_volumes().is_none());
+        // another unit may have taken a volume while this one was inactive
+        let becomes_loaded = is_loaded(&effects.after, unit) && !is_loaded(effects.present, unit);
+        // after any other change, the volumes that the unit has already need no check
+        let known: &[VolumeName] = match old {
+            Some(old) if !becomes_managed && !becomes_loaded => old.volume_names(),
+            _ => &[],
+        };
         for volume in new
             .volume_names()
             .iter()
@@ -268,11 +287,9 @@ impl<'a> Home<'a> {
             .map(namespace)
             .chain(of_credentials)
             .collect();
+        let allows_shared = effects.change.source == Source::Deployment { allow_shared: true };
         match namespaces {
-            Some(namespaces)
-                if !namespaces.is_empty()
-                    && effects.change.source != (Source::Deployment { allow_shared: true }) =>
-            {
+            Some(namespaces) if !namespaces.is_empty() && !allows_shared => {
                 Home::Namespaces(namespaces)
             }
             _ => Home::Cluster,

@@ -90,11 +90,17 @@ fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
 /// Whether a claim that no unit needs at present may be released. The claim on a fenced unit is
 /// kept while the unit may run or start here, and while the leader has not confirmed the schedule.
 fn may_release(state: &State, name: &UnitName) -> bool {
+    if state.claims.is_changing(name) {
+        return false;
+    }
+    // an address is claimed under the name of the service that adds it
+    let is_address = address_of_service(name).is_some();
+    if is_address {
+        return true;
+    }
     let is_in_use =
         |unit: &Unit| unit.goal.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
-    let is_free = address_of_service(name).is_some()
-        || (state.basis == Basis::Confirmed && !state.units.get(name).is_some_and(is_in_use));
-    is_free && !state.claims.is_changing(name)
+    state.basis == Basis::Confirmed && !state.units.get(name).is_some_and(is_in_use)
 }
 
 /// Plans an attempt to acquire a claim that the machine lacks. After a failure, the next attempt
@@ -115,13 +121,17 @@ fn acquire(claims: &mut Claims, need: Need, plan: &mut Plan, now: Duration) {
     let attempt = claims.attempts.entry(name.clone());
     let attempt = attempt.or_insert_with(|| Attempt::new(need.claim.clone()));
     // A wait for an address is normal before a handover, and otherwise for `PATIENCE`.
-    attempt.is_expected = attempt.awaits_address()
-        && (need.is_before_handover
-            || !plan.has_come(*attempt.waiting_since.get_or_insert(now) + PATIENCE, now));
+    attempt.is_expected = attempt.awaits_address();
+    if attempt.is_expected && !need.is_before_handover {
+        let since = *attempt.waiting_since.get_or_insert(now);
+        attempt.is_expected = !plan.has_come(since + PATIENCE, now);
+    }
     let is_other_request = (&attempt.claim, &attempt.assignment) != (&need.claim, &need.assignment);
-    if let Some(time) = attempt.retry_at
-        && (is_other_request || plan.has_come(time, now))
-    {
+    let Some(retry_at) = attempt.retry_at else {
+        // an attempt is in progress
+        return;
+    };
+    if is_other_request || plan.has_come(retry_at, now) {
         (attempt.claim, attempt.assignment) = (need.claim, need.assignment);
         attempt.retry_at = None;
         let action = Action::Acquire(attempt.claim.clone(), attempt.assignment.clone());

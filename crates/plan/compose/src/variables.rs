@@ -35,6 +35,7 @@ pub(crate) fn kept_in(text: &str) -> impl Iterator<Item = &str> {
 /// The values of variables. The caller's environment takes precedence over the file `.env`.
 pub(crate) struct Variables<'a> {
     project: &'a dyn Project,
+    /// The variables of `.env`.
     file: BTreeMap<String, String>,
     /// The variables of the `env_file` that is being read.
     local: BTreeMap<String, String>,
@@ -46,6 +47,7 @@ pub(crate) struct Variables<'a> {
 #[derive(Default)]
 struct Expansion {
     text: String,
+    /// Whether the text may contain the value of a secret, because that could not be kept.
     has_secret: bool,
     /// Whether the text is part of a command.
     keeps_secrets: bool,
@@ -76,11 +78,13 @@ impl<'a> Variables<'a> {
         if name == "PWD" {
             return Some(".".to_owned());
         }
-        let own = || self.local.get(name).or(self.file.get(name)).cloned();
-        let value = self
-            .is_within_limit()
-            .then(|| self.project.variable(name).or_else(own))?;
-        value.filter(|value| self.spend(value.len()))
+        if !self.is_within_limit() {
+            return None;
+        }
+        let from_files = || self.local.get(name).or(self.file.get(name)).cloned();
+        let value = self.project.variable(name).or_else(from_files)?;
+        let is_allowed = self.spend(value.len());
+        is_allowed.then_some(value)
     }
 
     /// Counts bytes, and returns whether the limit allows them.
@@ -156,9 +160,9 @@ impl<'a> Variables<'a> {
     fn expand(&self, mut text: &str, nesting: usize, result: &mut Expansion) {
         while let Some((before, after)) = text.split_once('$') {
             if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH || !self.is_within_limit() {
-                return result
-                    .problems
-                    .push("the variables make this value too large".to_owned());
+                let problem = "the variables make this value too large";
+                result.problems.push(problem.to_owned());
+                return;
             }
             result.text += before;
             let name = name_at(after);
@@ -220,6 +224,7 @@ impl<'a> Variables<'a> {
             format!("cannot read {path}: {error}; correct that, and convert again")
         })?;
         self.spend(text.len());
+        // a lone `\r` ends a line only in a file that has no `\n` between its lines
         let line_end = if text.trim_end().contains('\n') {
             "\r\n"
         } else {
@@ -239,25 +244,24 @@ impl<'a> Variables<'a> {
             let end = line.find(['=', ':']).filter(|_| !is_comment);
             let name = line[..end.unwrap_or(line.len())].trim();
             let name = name.strip_prefix("export ").unwrap_or(name).trim();
-            let (value, next) = match end {
-                Some(end) => {
-                    let (value, next) = self.value_at(&rest[end + 1..]).ok_or_else(|| {
-                        format!("the value of {name} in {path} lacks its closing quote; add it")
-                    })?;
-                    if let Some(problem) = value.problems.first() {
-                        return Err(format!("{name} in {path}: {problem}"));
-                    }
-                    (Some(value.text), next)
+            let Some(end) = end else {
+                if let Some(value) = self.get(name)
+                    && !is_comment
+                    && !name.is_empty()
+                {
+                    self.local.insert(name.to_owned(), value);
                 }
-                None => (
-                    self.get(name).filter(|_| !is_comment && !name.is_empty()),
-                    next,
-                ),
+                rest = next;
+                continue;
             };
-            if let Some(value) = value {
-                self.local.insert(name.to_owned(), value);
+            let (value, after_value) = self.value_at(&rest[end + 1..]).ok_or_else(|| {
+                format!("the value of {name} in {path} lacks its closing quote; add it")
+            })?;
+            if let Some(problem) = value.problems.first() {
+                return Err(format!("{name} in {path}: {problem}"));
             }
-            rest = next;
+            self.local.insert(name.to_owned(), value.text);
+            rest = after_value;
         }
         Ok(())
     }

@@ -109,37 +109,32 @@ impl Pass<'_> {
 
     /// Returns whether a unit may stop now. If not, records in `waits` what it waits for.
     fn admit(&mut self, unit: UnitKey, machine: MachineKey, cause: Cause<'static>) -> bool {
-        let wait = self.wait_for_budget(unit, machine, cause);
-        let is_admitted = wait.is_none();
-        self.waits
-            .extend(wait.map(|wait| ((machine, unit), (cause, wait))));
-        is_admitted
+        let Some(wait) = self.wait_for_budget(unit, machine, cause) else {
+            return true;
+        };
+        self.waits.insert((machine, unit), (cause, wait));
+        false
     }
 
-    /// Asks the disruption budget about a stop, and returns what the stop must wait for. The budget
-    /// is not asked if a rollout has asked it already, an operator stops the unit, or the machine
-    /// is lost or leaving.
-    fn wait_for_budget(
-        &mut self,
-        unit: UnitKey,
-        machine: MachineKey,
-        cause: Cause<'_>,
-    ) -> Option<Wait> {
-        let (snapshot, units, host) = (
-            self.snapshot,
-            &self.snapshot.units,
-            &self.snapshot.machines[machine],
-        );
-        let (present, next) = (
-            units[unit].assignment(machine)?,
-            self.assignment(unit, machine)?,
-        );
+    /// Whether a stop must ask the disruption budget. It need not if a rollout has asked already,
+    /// an operator stops the unit, or the machine is lost or leaving.
+    fn must_ask_budget(&self, unit: UnitKey, machine: MachineKey) -> bool {
+        let (units, host) = (&self.snapshot.units, &self.snapshot.machines[machine]);
+        if self.ignores_budget || !host.is_member() || host.is_leaving() {
+            return false;
+        }
+        let Some(present) = units[unit].assignment(machine) else {
+            return false;
+        };
+        let Some(next) = self.assignment(unit, machine) else {
+            return false;
+        };
         let rollout = self
             .cluster
             .rollouts
             .get(&Rollout::service(&units[unit].name));
-        // whether the stop is a step of the rollout, which passes on either an order or a new file
-        let has_had_turn = rollout.is_some_and(|rollout| {
+        // a rollout passes on either an order or a new file
+        let is_step_of_rollout = rollout.is_some_and(|rollout| {
             let target = rollout.target_on(&units[unit].name, &host.id);
             let on_trial = target.filter(|target| target.state.is_on_trial());
             on_trial.is_some_and(|target| match rollout.order {
@@ -147,15 +142,22 @@ impl Pass<'_> {
                 None => next.hash != present.hash && next.hash == target.current,
             })
         });
-        let is_stopped = next.desired < present.desired;
-        if self.ignores_budget
-            || has_had_turn
-            || is_stopped
-            || !host.is_member()
-            || host.is_leaving()
-        {
+        let is_stopped_by_operator = next.desired < present.desired;
+        !is_step_of_rollout && !is_stopped_by_operator
+    }
+
+    /// Returns what a stop must wait for. `None` if the unit may stop now.
+    fn wait_for_budget(
+        &mut self,
+        unit: UnitKey,
+        machine: MachineKey,
+        cause: Cause<'_>,
+    ) -> Option<Wait> {
+        if !self.must_ask_budget(unit, machine) {
             return None;
         }
+        let snapshot = self.snapshot;
+        let (units, host) = (&snapshot.units, &snapshot.machines[machine]);
         // an eviction also stops the units that follow this one or share its volumes
         let group = match cause {
             Cause::Eviction => reachable([unit], |unit| {

@@ -19,11 +19,11 @@ pub struct Situation<'a> {
     pub record: Option<&'a VolumeRecord>,
     /// Whether the records were restored a moment ago. Other machines may be about to correct them.
     pub is_after_rollback: bool,
-    /// What the machine has noted.
+    /// The machine's own note of which generation its directory has, and which it is claiming.
     pub custody: &'a Custody,
     /// What is at the volume's path.
     pub directory: Directory,
-    /// Whether [`Step::Open`](crate::Step::Open) has succeeded for this directory, and the lease has
+    /// Whether [`Step::Open`](crate::Step::Open) has made the directory writable, and the lease has
     /// lasted since.
     pub is_open: bool,
     /// The size of the machine's image, if it has one.
@@ -34,11 +34,12 @@ pub struct Situation<'a> {
     pub copied: Copied,
     /// The machine's newest snapshot, if that is known.
     pub replica: Option<State>,
-    /// Whether the holder can send its directory.
+    /// Whether the holder can send its directory, or else whether this machine may take over.
     pub succession: &'a Succession,
     /// The machines that should keep replicas of this machine's directory, if that is known.
     pub replicas: Option<&'a BTreeSet<MachineId>>,
-    /// The result of [`size_to_grow_to`](crate::size_to_grow_to), if that is known.
+    /// The size that the units want, if all images of the volume are known to have room for it; see
+    /// [`size_to_grow_to`](crate::size_to_grow_to).
     pub growth: Option<u64>,
     /// Whether the valid directory is known to exist; see [`model::Cluster::has_valid_directory`].
     pub has_valid_directory: bool,
@@ -86,6 +87,7 @@ pub enum Copied {
     Leftovers,
     /// Snapshots that leave no room for the full copy that the machine needs.
     Obstructing,
-    /// The result of this pass over this generation.
+    /// A copy of this generation. The pass says whether the units were still running during the
+    /// copy, or the holder had released the volume.
     Generation(u64, Pass),
 }

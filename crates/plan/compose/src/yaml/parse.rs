@@ -31,7 +31,8 @@ struct Open {
     items: Vec<Measured>,
 }
 
-/// Reads all documents.
+/// Reads all documents. Docker accepts some YAML that the parser refuses, so after each error
+/// `dialect` may rewrite the text, which is then parsed again.
 pub(crate) fn parse(text: &str) -> Result<Vec<Node>, Problem> {
     let (mut text, mut parsed) = (text.trim_start_matches('\u{feff}').to_owned(), 0);
     loop {

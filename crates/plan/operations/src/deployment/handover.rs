@@ -69,11 +69,15 @@ impl<'a> Run<'a, '_> {
         pairs.sort_by_cached_key(|pair| self.is_ready(pair.new));
         let mut is_complete = true;
         for Pair { old, new, .. } in pairs {
-            // a ready instance stops only when all earlier pairs are back, and the budget allows it
-            if self.is_ready(new) && !(is_complete && self.admit(new)) {
-                return false;
+            if self.is_ready(new) {
+                let are_earlier_pairs_back = is_complete;
+                let may_stop = are_earlier_pairs_back && self.admit(new);
+                if !may_stop {
+                    return false;
+                }
             }
-            is_complete &= self.destroy(&new.name) && self.restart_predecessor(old);
+            let is_gone = self.destroy(&new.name);
+            is_complete &= is_gone && self.restart_predecessor(old);
         }
         is_complete
     }
@@ -97,30 +101,36 @@ impl<'a> Run<'a, '_> {
                 .any(|(_, state)| state.is_ready())
     }
 
+    /// Takes one pair a step further: stops the old instance, launches the new one, and judges it.
+    /// Each step must have taken effect before a later plan takes the next.
     fn hand_over(&mut self, Pair { old, new, policy }: &Pair<'a>) -> Verdict {
-        if !self.stop(old) {
+        let has_stopped = self.stop(old);
+        if !has_stopped {
             return Verdict::Unsettled;
         }
-        match self.cluster.units.get(&new.name) {
-            None => self.create(new, DesiredState::Launched),
-            Some(unit) if self.set_desired(unit, DesiredState::Launched) => {
-                return self.observer.judge(unit, policy.settle_time);
-            }
-            Some(_) => {}
+        let Some(unit) = self.cluster.units.get(&new.name) else {
+            self.create(new, DesiredState::Launched);
+            return Verdict::Unsettled;
+        };
+        let was_launched = self.set_desired(unit, DesiredState::Launched);
+        if !was_launched {
+            return Verdict::Unsettled;
         }
-        Verdict::Unsettled
+        self.observer.judge(unit, policy.settle_time)
     }
 
     /// Pairs the instances of one new and one pruned template by their instance names. `None` if a new
     /// instance may need more than the place of its counterpart: then all old ones stop first.
+    /// For example, if `new@1` has another port than `old@1`, `old@2` may be using that port.
     fn pairs(&self, group: usize) -> Option<Vec<Pair<'a>>> {
         let predecessors = self.predecessors(group);
         let service = Rollout::service(&predecessors.first()?.name);
-        let is_plain = |old: &&DeployedUnit| !old.unloads && Rollout::service(&old.name) == service;
-        if self.layout.services(group).count() != 1
-            || !predecessors.iter().all(is_plain)
-            || self.is_second_attempt(group)
-        {
+        let is_pruned_instance =
+            |old: &&DeployedUnit| !old.unloads && Rollout::service(&old.name) == service;
+        let is_one_to_one =
+            self.layout.services(group).count() == 1 && predecessors.iter().all(is_pruned_instance);
+        // a second attempt follows a failure, and first stops all that may have been in the way
+        if !is_one_to_one || self.is_second_attempt(group) {
             return None;
         }
         let was_launched = |old: &&&DeployedUnit| {

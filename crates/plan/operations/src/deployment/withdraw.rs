@@ -6,6 +6,13 @@
 //!
 //! *Pruned* units are those that the deployment removes. A group's *predecessors* are the pruned
 //! units that must stop before it starts, as in a rename.
+//!
+//! For example, the tied groups `db`, `web` and `worker` change in this order, and `web` fails.
+//! `web` and then `db` return to their previous versions. `worker` is *skipped*: only its new and
+//! its inherited units are rolled back.
+//!
+//! Most methods here are called again in each plan. They add the writes that are still missing, and
+//! return whether their work is complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,7 +97,8 @@ impl<'a> Run<'a, '_> {
     }
 
     /// Gives withdrawn groups their previous versions, the latest stage first, and removes the
-    /// units that were loaded in advance for skipped groups. Returns whether nothing is left to do.
+    /// units that were loaded in advance for skipped groups. Returns whether the skipped groups are
+    /// done. The other groups show that by their state `Withdrawn`.
     pub(super) fn restore_groups(&mut self) -> bool {
         let groups = &self.layout.content.groups;
         let mut last_stages: BTreeMap<usize, u32> = BTreeMap::new();
@@ -108,11 +116,13 @@ impl<'a> Run<'a, '_> {
                 }
                 GroupState::Withdrawing => {
                     let is_next = last_stages.get(&group.tie) == Some(&group.stage);
-                    if self.stop_rollouts(index)
-                        && is_next
-                        && self.hand_back_instances(index)
-                        && self.restore(index)
-                    {
+                    // rollouts stop in all stages at once, and the rest waits for its stage
+                    let have_rollouts_ended = self.stop_rollouts(index);
+                    if !have_rollouts_ended || !is_next {
+                        continue;
+                    }
+                    let is_restored = self.hand_back_instances(index) && self.restore(index);
+                    if is_restored {
                         self.deployment.groups[index] = GroupState::Withdrawn;
                     }
                 }
@@ -150,22 +160,22 @@ impl<'a> Run<'a, '_> {
             let Some(rollout) = rollout.filter(|rollout| rollout.is_active_update()) else {
                 continue;
             };
-            let mut updated = units.filter(|unit| {
+            let updated = units.filter(|unit| {
                 let next = rollout.next_version(&unit.name);
                 // do not wait for the rollout of a new unit, which is destroyed at once
                 next.is_some() && unit.before.is_some() && self.has_touched(group, unit)
             });
-            let Some(unit) = updated.next() else {
+            let updated: Vec<&DeployedUnit> = updated.collect();
+            if updated.is_empty() {
                 continue;
-            };
+            }
             is_complete = false;
             let is_new_version = |unit: &DeployedUnit| {
                 unit.inherited || rollout.next_version(&unit.name) == Some(unit.hash)
             };
-            if rollout.phase != Phase::Restoring
-                && rollout.id != self.deployment.withdrawal_id()
-                && (is_new_version(unit) || updated.any(is_new_version))
-            {
+            let is_rollback =
+                rollout.phase == Phase::Restoring || rollout.id == self.deployment.withdrawal_id();
+            if !is_rollback && updated.into_iter().any(is_new_version) {
                 self.withdraw_rollout(service, rollout);
             }
         }
@@ -199,7 +209,9 @@ impl<'a> Run<'a, '_> {
             return false;
         }
         for unit in self.predecessors(group).to_vec() {
-            is_complete &= !self.has_touched(group, unit) || self.restart_predecessor(unit);
+            if self.has_touched(group, unit) {
+                is_complete &= self.restart_predecessor(unit);
+            }
         }
         is_complete
     }
@@ -224,16 +236,10 @@ impl<'a> Run<'a, '_> {
         let mut goals = Vec::new();
         for &planned in units {
             let unit = self.cluster.units.get(&planned.name);
-            let mut failures = self.deployment.failures.iter();
             let by_timer = false;
-            // Wait for a running job, so that no migration is cut off. Do not wait if the job
-            // itself has failed the deployment, as by a timeout. A cancellation is not such a
-            // failure.
+            // wait for a running job, so that no migration is cut off
             if let Some(unit) = unit.filter(|unit| unit.hash == planned.hash)
-                && failures.all(|failure| {
-                    failure.unit != planned.name
-                        || self.cancellation().as_ref() == Some(&failure.reason)
-                })
+                && !self.has_caused_failure(&planned.name)
                 && self.observer.awaits_job(unit, by_timer)
             {
                 return false;
@@ -263,6 +269,14 @@ impl<'a> Run<'a, '_> {
         is_complete
     }
 
+    /// Whether this unit has failed the deployment, as by a timeout. A cancellation is recorded as
+    /// a failure too, but does not count.
+    fn has_caused_failure(&self, unit: &UnitName) -> bool {
+        self.deployment.failures.iter().any(|failure| {
+            failure.unit == *unit && self.cancellation().as_ref() != Some(&failure.reason)
+        })
+    }
+
     /// Whether a new unit was loaded in advance for units that stay. They would lose their machine
     /// together with it.
     fn is_needed_by_others(&self, planned: &DeployedUnit, unit: &Unit) -> bool {
@@ -271,11 +285,11 @@ impl<'a> Run<'a, '_> {
         let mut states = groups.iter().zip(&self.deployment.groups);
         let is_loaded_in_advance =
             (planned.state, unit.desired) == (DesiredState::Launched, DesiredState::Loaded);
-        is_loaded_in_advance
-            && !states.any(|(group, state)| {
-                Some(group.tie) == tie
-                    && matches!(state, GroupState::Withdrawing | GroupState::Withdrawn)
-            })
+        let is_tie_rolled_back = states.any(|(group, state)| {
+            Some(group.tie) == tie
+                && matches!(state, GroupState::Withdrawing | GroupState::Withdrawn)
+        });
+        is_loaded_in_advance && !is_tie_rolled_back
     }
 
     /// What a unit returns to; none if another client has given it a version of its own.
@@ -295,10 +309,12 @@ impl<'a> Run<'a, '_> {
         let desired = if runs_once && unit.hash != before.hash {
             before.state.min(DesiredState::Loaded)
         } else if runs_once {
+            // the job has its previous version already; do not launch it now
             before.state.min(unit.desired)
         } else if unit.desired == planned.desired() || planned.inherited {
             before.state
         } else {
+            // keep a state that the deployment has not set, as after an operator's `stop`
             unit.desired
         };
         Some(Goal {

@@ -6,6 +6,9 @@
 //!
 //! A *canary* is the one running target that a paused rollout updates. The others wait until the
 //! operator promotes the deployment.
+//!
+//! A rollout can replace an unfinished one. If `web@1` has gone from v1 to v2 when v3 is submitted,
+//! its `from` is v1, its `current` is v2, and its `to` is v3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +58,12 @@ impl Step<'_> {
     pub(super) fn finish(&mut self) {
         let phase = self.rollout.phase;
         match phase {
-            Phase::Running if self.is_updated() && self.record_global_versions() => self.succeed(),
+            Phase::Running if self.is_updated() => {
+                let are_all_recorded = self.record_global_versions();
+                if are_all_recorded {
+                    self.succeed();
+                }
+            }
             Phase::Restoring => self.finish_if_restored(),
             _ => {}
         }
@@ -146,27 +154,22 @@ impl Step<'_> {
                 continue;
             }
             let health = observer.judge_target(id, target, None, settle_time);
-            target.state = match (target.state, health) {
-                (_, Verdict::Unsettled) => continue,
+            match (target.state, health) {
+                (_, Verdict::Unsettled) => {}
                 // the others get the previous version back even if this target fails with it, too
-                (Progress::RollingBack, _) => Progress::RolledBack,
-                (_, Verdict::Healthy) => Progress::Done,
-                (_, Verdict::Failed(reason)) => {
-                    failure.get_or_insert(reason);
-                    continue;
-                }
+                (Progress::RollingBack, _) => target.state = Progress::RolledBack,
+                (_, Verdict::Healthy) => target.state = Progress::Done,
+                (_, Verdict::Failed(reason)) => failure = failure.or(Some(reason)),
+                // it still has no machine, so the rollout may end without it
                 (Progress::Pending, Verdict::Pending(_)) => {
                     self.long_pending.insert(id.clone());
-                    continue;
                 }
+                // it has no machine, which is a failure only if the new version is the cause
                 (_, Verdict::Pending(_)) => match placement_failure(observer, id, target.from) {
-                    Some(reason) => {
-                        failure.get_or_insert(reason);
-                        continue;
-                    }
-                    None => Progress::Pending,
+                    Some(reason) => failure = failure.or(Some(reason)),
+                    None => target.state = Progress::Pending,
                 },
-            };
+            }
         }
         let targets = self.rollout.targets.iter();
         // a target that was healthy can still fail the rollout, if it crashes with the new version
@@ -221,42 +224,43 @@ impl Step<'_> {
 
     /// Gives the new version to one running target, unless one has had its turn.
     fn update_canary(&mut self, slots: &mut BTreeSet<Slot>, observer: &mut Observer<'_>) {
+        let candidates = self.canary_candidates(slots);
+        if candidates.is_empty() && self.targets_in(Progress::InProgress).is_empty() {
+            self.rollout.pause = Some(Pause::Reached);
+            return;
+        }
+        // take the first candidate that the disruption budget admits
+        let admitted = candidates
+            .into_iter()
+            .find(|id| admit(observer, &self.rollout, id));
+        if let Some(id) = admitted {
+            slots.insert(Slot::of(&id));
+            self.set_version(&id, self.rollout.targets[&id].to, Progress::InProgress);
+        }
+    }
+
+    /// The targets that may become the canary, the best first. Empty if there is a canary already.
+    fn canary_candidates(&self, slots: &BTreeSet<Slot>) -> Vec<TargetId> {
         let (cluster, targets) = (self.cluster, &self.rollout.targets);
         let has_canary = self.is_paused()
             || targets.iter().any(|(id, target)| {
                 let has_begun = target.state != Progress::Waiting && target.current == target.to;
                 has_begun && target.from != target.to && !id.unit.is_template()
             });
-        let mut candidates = if has_canary {
-            Vec::new()
-        } else {
-            self.waiting_targets(slots)
-        };
+        if has_canary {
+            return Vec::new();
+        }
+        let mut candidates = self.waiting_targets(slots);
         candidates.retain(|id| {
             let runs = is_launched(cluster, id) || is_activated(cluster, id);
             runs && has_machine(cluster, id) && targets[id].current != targets[id].to
         });
         // prefer the canary of a replaced deployment, so that no third version runs
-        if candidates
-            .iter()
-            .any(|id| targets[id].current != targets[id].from)
-        {
-            candidates.retain(|id| targets[id].current != targets[id].from);
+        let is_earlier_canary = |id: &TargetId| targets[id].current != targets[id].from;
+        if candidates.iter().any(is_earlier_canary) {
+            candidates.retain(is_earlier_canary);
         }
-        let has_candidate = !candidates.is_empty();
-        match candidates
-            .into_iter()
-            .find(|id| admit(observer, &self.rollout, id))
-        {
-            Some(id) => {
-                slots.insert(Slot::of(&id));
-                self.set_version(&id, self.rollout.targets[&id].to, Progress::InProgress);
-            }
-            None if !has_candidate && self.targets_in(Progress::InProgress).is_empty() => {
-                self.rollout.pause = Some(Pause::Reached);
-            }
-            _ => {}
-        }
+        candidates
     }
 
     /// Gives the new version to as many targets as may be updated at a time.
@@ -277,14 +281,14 @@ impl Step<'_> {
                 }
             } else if is_pending(self.cluster, &id) {
                 self.set_version(&id, target.to, Progress::Pending);
-            } else if has_machine(self.cluster, &id)
-                && updating < self.max_updates()
-                && (slots.contains(&Slot::of(&id)) || slots.len() < self.max_updates())
-                && admit(observer, &self.rollout, &id)
-            {
-                updating += 1;
-                slots.insert(Slot::of(&id));
-                self.set_version(&id, target.to, Progress::InProgress);
+            } else if has_machine(self.cluster, &id) && updating < self.max_updates() {
+                // `web-log@2` needs no further slot while `web@2` is changing
+                let has_slot = slots.contains(&Slot::of(&id)) || slots.len() < self.max_updates();
+                if has_slot && admit(observer, &self.rollout, &id) {
+                    updating += 1;
+                    slots.insert(Slot::of(&id));
+                    self.set_version(&id, target.to, Progress::InProgress);
+                }
             }
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! A pod, a volume and a network exist on one machine. All Quadlets that reach one another through
 //! them form a group. One of them, the anchor, chooses the machine; the others get `MachineOf=`.
+//!
+//! A [`Member`] is a Quadlet of the directory, or a *plain* service that is placed with them. Its
+//! `implied` options are added to those that its author has written.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +39,8 @@ pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<St
         require_version(member, member.quadlet.required_version());
     }
     for group in groups(members) {
-        if tie(members, &group, around) {
+        let is_tied = tie(members, &group, around);
+        if is_tied {
             let names = Vec::from_iter(group.iter().map(|&index| file_name(&members[index])));
             notes.push(format!("Together on one machine: {}", names.join(", ")));
         }
@@ -278,6 +282,7 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
             follower.refuse("", message);
         }
         let (quadlet, is_sticky) = (follower.quadlet.clone(), is_sticky(follower));
+        // the anchor must go where the follower's networks of other sets are
         let joined = std::mem::take(&mut follower.joined);
         members[anchor].joined.extend(joined);
         choose_for(&mut members[anchor], &quadlet, is_sticky, &services);
@@ -286,6 +291,7 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
 }
 
 /// Copies a follower's demands on its machine to the anchor, which chooses the machine for all.
+/// Values with a specifier are left out, because it would expand differently in the anchor.
 fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &[UnitName]) {
     let choices = OPTIONS.iter().filter(|option| option.is(Property::Selects));
     let choices = choices

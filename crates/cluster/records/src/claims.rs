@@ -112,6 +112,9 @@ impl Membership {
     ///
     /// The first transaction assumes that there is no claim yet. If it fails, the records that it
     /// has read either decide the outcome, or correct the assumptions for the next attempt.
+    ///
+    /// For example, m1 has rebooted, and its old claim has revision 40. The first transaction fails
+    /// and reads that claim. The second one expects revision 40, and replaces it.
     async fn claim_for(
         &self,
         claimed: &UnitName,
@@ -132,8 +135,13 @@ impl Membership {
             |claim: &Claim| self.holds(claim) && claim.stopped_after == wanted.stopped_after;
         let mut replaced_revision = 0;
         loop {
-            let names = (claimed, unit);
-            let txn = self.claim_txn(names, expected.as_deref(), &wanted, replaced_revision);
+            let txn = self.claim_txn(
+                claimed,
+                unit,
+                expected.as_deref(),
+                &wanted,
+                replaced_revision,
+            );
             let response = self.registry.etcd.txn(CLAIMING, txn).await?;
             let found = txn_records(&response);
             let find = |key: &str| found.iter().find(|record| record.key() == key.as_bytes());
@@ -151,25 +159,32 @@ impl Membership {
             }
             let record = find(&claim_key);
             let claim = record.and_then(|record| keyspace.decode::<Claim>(record));
-            match (claim, record) {
-                (Some(claim), _) if is_wanted(&claim.value) && is_assigned => {
+            let is_malformed = record.is_some() && claim.is_none();
+            if is_malformed && !is_running {
+                return Ok(ClaimOutcome::Malformed(claim_key));
+            }
+            if let Some(claim) = claim {
+                if is_wanted(&claim.value) && is_assigned {
                     return Ok(ClaimOutcome::Held(claim.mod_revision));
                 }
-                (Some(claim), _) if claim.value.machine != self.machine.id => {
+                if claim.value.machine != self.machine.id {
                     return Ok(ClaimOutcome::HeldBy(claim.value.machine));
                 }
-                (None, Some(_)) if !is_running => return Ok(ClaimOutcome::Malformed(claim_key)),
-                // replace a claim of an earlier boot, a malformed one, or one for another
-                // assignment or unit file
-                (_, Some(record)) if replaced_revision != record.mod_revision() => {
-                    replaced_revision = record.mod_revision();
-                }
-                // the machine's registration is missing, or is on another lease
-                _ if !found.iter().any(|record| record.lease() == self.lease) => {
-                    return Err(self.not_member());
-                }
-                _ => return Ok(ClaimOutcome::NotAssigned),
             }
+            // replace a claim of an earlier boot, a malformed one, or one for another assignment
+            // or unit file
+            if let Some(record) = record
+                && record.mod_revision() != replaced_revision
+            {
+                replaced_revision = record.mod_revision();
+                continue;
+            }
+            // of the records that were read, only the machine's registration has a lease
+            let is_registered = found.iter().any(|record| record.lease() == self.lease);
+            if !is_registered {
+                return Err(self.not_member());
+            }
+            return Ok(ClaimOutcome::NotAssigned);
         }
     }
 
@@ -240,7 +255,8 @@ impl Membership {
     /// revision `replaced_revision` (0 for none). Otherwise reads the records that explain why not.
     fn claim_txn(
         &self,
-        (claimed, unit): (&UnitName, &UnitName),
+        claimed: &UnitName,
+        unit: &UnitName,
         assignment: Option<&[u8]>,
         claim: &Claim,
         replaced_revision: i64,

@@ -77,6 +77,7 @@ struct Holder {
     held: Option<Held>,
     /// From which interface and when the address was last removed, although it was granted.
     interrupted: Option<Interruption>,
+    /// Whether systemd has been told that the service is ready, which lets the unit start.
     is_ready: bool,
     started_at: Duration,
 }
@@ -223,10 +224,12 @@ impl Holder {
         let Some(held) = &mut self.held else {
             return Ok(());
         };
-        held.renew_at = renew_at.unwrap_or(Duration::MAX);
-        if renew_at.is_none() {
+        let Some(renew_at) = renew_at else {
+            // the grant is about to end, and only a new grant can extend the lifetime
+            held.renew_at = Duration::MAX;
             return Ok(());
-        }
+        };
+        held.renew_at = renew_at;
         if held.placement != placement {
             netlink::delete_route(&held.placement)?;
         }
@@ -275,7 +278,8 @@ impl Holder {
         held.announcements.sent(now);
     }
 
-    /// Waits until another machine uses the address, and plans the defence.
+    /// Waits until another machine uses the address, and schedules an announcement that draws the
+    /// packets back here.
     async fn other_user_noticed(&mut self) {
         let Some(held) = &mut self.held else {
             return std::future::pending().await;
@@ -283,7 +287,8 @@ impl Holder {
         loop {
             match held.neighbours.other_user().await {
                 Ok(mac) if held.announcements.defend(boot_time()) => {
-                    return eprintln!("{}: announcing it again", in_use(self.ip, mac));
+                    eprintln!("{}: announcing it again", in_use(self.ip, mac));
+                    return;
                 }
                 Ok(_) => {}
                 // the interface went down, and the next step listens again
@@ -297,7 +302,8 @@ impl Holder {
     fn remove(&mut self, problem: &str) -> io::Result<()> {
         if self.files.report(self.ip).added {
             let interfaces = Interfaces::read(&self.files)?;
-            for change in plan::changes(self.ip, None, false, &interfaces) {
+            let must_renew = false;
+            for change in plan::changes(self.ip, None, must_renew, &interfaces) {
                 netlink::apply(&change, 0)?;
             }
             println!("removed {}", self.ip);

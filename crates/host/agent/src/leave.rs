@@ -43,7 +43,7 @@ impl Agent {
     /// unless its schedule has them.
     ///
     /// # Errors
-    /// The receipts of the unit files cannot be read.
+    /// The receipts, which say which unit files fleetd has written, cannot be read.
     pub async fn leave(
         self: &Arc<Self>,
         machine: Option<&MachineId>,
@@ -86,15 +86,15 @@ impl Agent {
         loop {
             let is_final = driver.act(&intents);
             let has_addresses = driver.machine.address_users();
-            let handed_over = had_addresses.difference(&has_addresses).cloned();
-            let down = driver.machine.stopped_units().cloned();
-            let down = down.filter(|name| stopped.insert(name.clone()));
-            for release in handed_over
-                .map(Release::Addresses)
-                .chain(down.map(Release::All))
-            {
-                // cannot fail: the receiver lives longer
-                let _ = releases.send(release);
+            // sending cannot fail: the receiver lives longer
+            for name in had_addresses.difference(&has_addresses) {
+                let _ = releases.send(Release::Addresses(name.clone()));
+            }
+            for name in driver.machine.stopped_units() {
+                let is_newly_down = stopped.insert(name.clone());
+                if is_newly_down {
+                    let _ = releases.send(Release::All(name.clone()));
+                }
             }
             had_addresses = has_addresses;
             let deadline = driver.machine.leave_deadline().unwrap_or_default();
@@ -112,10 +112,12 @@ impl Agent {
     /// Records the runs of each unit that is down, and then lets other machines have it.
     async fn release_units(
         &self,
-        mut machine: Option<&MachineId>,
+        machine: Option<&MachineId>,
         mut to_release: UnboundedReceiver<Release>,
         mut on_stopped: impl FnMut(&UnitName),
     ) {
+        // stop recording runs after a failure, so that an outage delays only the first unit
+        let mut are_records_reachable = true;
         let mut in_progress = FuturesUnordered::new();
         loop {
             let release = tokio::select! {
@@ -124,16 +126,15 @@ impl Agent {
                 else => break,
             };
             if let Release::All(name) = &release {
-                if let Some(id) = machine {
+                if are_records_reachable && let Some(id) = machine {
                     let flushed = timeout(RECORD_TIMEOUT, self.run_writer.flush(id)).await;
-                    // stop flushing after a failure, so that an outage delays only the first unit
-                    machine = matches!(flushed, Ok(Ok(()))).then_some(id);
+                    are_records_reachable = matches!(flushed, Ok(Ok(())));
                 }
                 on_stopped(name);
             }
             in_progress.push(timeout(RELEASE_TIMEOUT, self.release(release)));
         }
-        if let Some(machine) = machine {
+        if are_records_reachable && let Some(machine) = machine {
             let flush = self.run_writer.flush_with_lines(machine, self.systemd());
             let _ = timeout(RECORD_TIMEOUT, Box::pin(flush)).await;
         }

@@ -25,7 +25,8 @@ const BUILT_IN: [&str; 2] = ["-.slice", "system.slice"];
 /// Types of units that systemd also has for what was mounted by hand, without a file.
 const TYPES_WITHOUT_FILE: [&str; 2] = ["mount", "swap"];
 
-/// Names of refused units, with the origin of the machine's own units.
+/// Names of refused units, each with the *origin* of the machine's own unit: the path of its file,
+/// or a text such as `mounted by hand`.
 pub type OwnUnits = BTreeMap<UnitName, String>;
 
 /// Finds the machine's own units, and keeps the names that were refused because of them.
@@ -72,16 +73,7 @@ impl OwnUnitGuard {
     /// own (`Alias=`). systemd would treat the two as one unit.
     pub(crate) fn remove_taken_aliases(&self, links: &mut Vec<PathBuf>) {
         links.retain(|link| {
-            let is_alias = self
-                .other_directories
-                .iter()
-                .any(|directory| link.parent() == Some(directory));
-            let name = link
-                .file_name()
-                .and_then(|name| UnitName::parse(name.to_str()?).ok());
-            let alias = name.filter(|_| is_alias);
-            let find = |alias| self.find_own_unit(&alias, Some(link), &mut BTreeMap::new());
-            let Some(origin) = alias.and_then(find) else {
+            let Some(origin) = self.own_unit_hidden_by(link) else {
                 return true;
             };
             tracing::warn!(
@@ -94,6 +86,19 @@ impl OwnUnitGuard {
             }
             false
         });
+    }
+
+    /// If a link is an alias with the name of one of the machine's own units, returns the origin of
+    /// that unit.
+    fn own_unit_hidden_by(&self, link: &Path) -> Option<String> {
+        // other links are one level down, as in `multi-user.target.wants/`
+        let mut directories = self.other_directories.iter();
+        let is_alias = directories.any(|directory| link.parent() == Some(directory.as_path()));
+        if !is_alias {
+            return None;
+        }
+        let alias = UnitName::parse(link.file_name()?.to_str()?).ok()?;
+        self.find_own_unit(&alias, Some(link), &mut BTreeMap::new())
     }
 
     /// Accepts refused names again that are free now. Never returns.
@@ -141,12 +146,14 @@ impl OwnUnitGuard {
         if BUILT_IN.contains(&name.as_str()) {
             return Some("built into systemd".to_owned());
         }
-        self.find_own_file(name, ignored).or_else(|| {
-            let template = templates.entry(name.template().or_else(|| template_of_slice(name))?);
-            let found =
-                template.or_insert_with_key(|template| self.find_own_file(template, ignored));
-            found.clone()
-        })
+        if let Some(file) = self.find_own_file(name, ignored) {
+            return Some(file);
+        }
+        let template = name.template().or_else(|| template_of_slice(name))?;
+        templates
+            .entry(template)
+            .or_insert_with_key(|template| self.find_own_file(template, ignored))
+            .clone()
     }
 
     /// Finds the machine's own file for a unit. An alias has a file, too: a link. Directories with
@@ -155,14 +162,15 @@ impl OwnUnitGuard {
         if self.files.is_managed(name) {
             return None;
         }
-        let written_by_fleet = self.files.path(name);
+        let in_fleet_directory = self.files.path(name);
         let exists = |path: &PathBuf| path.symlink_metadata().is_ok() && !dns::is_alias(path);
         let others = self.other_directories.iter();
         let found = others
             .map(|directory| directory.join(name.as_str()))
             .filter(exists)
-            .find(|path| !is_link_to(path, &written_by_fleet) && ignored != Some(path));
-        let found = found.or(Some(written_by_fleet).filter(exists))?;
+            .find(|path| !is_link_to(path, &in_fleet_directory) && ignored != Some(path));
+        // fleetd does not manage this unit, so even a file in its directory is the machine's own
+        let found = found.or(Some(in_fleet_directory).filter(exists))?;
         Some(found.display().to_string())
     }
 }

@@ -1,4 +1,11 @@
-//! The guard on a real machine.
+//! The guard on a real machine. The loop in `watch` decides when to act, through the trait [`Host`].
+//!
+//! A *resource* is a fenced unit or a replicated volume. Its *grant* is the file with which fleetd
+//! allows its use. For a volume, that is a link to its directory. For a unit, it is the *token*, an
+//! environment file without which systemd runs none of the unit's commands.
+//!
+//! When the lease ends, a resource is either *paused*, and may continue later, or *revoked*. The
+//! guard stops a revoked resource, locks new processes out, and kills the processes that are late.
 
 mod pause;
 
@@ -79,6 +86,7 @@ impl Linux {
         request.run(NO_LIMIT).await.map(drop)
     }
 
+    /// The directory of a granted volume. `None` for a unit, whose grant is no link.
     fn directory(&self, volume: &Resource) -> Option<PathBuf> {
         fs::read_link(self.files.grant(volume)).ok()
     }
@@ -153,6 +161,7 @@ impl Host for Linux {
         let mut show = self.systemctl();
         show.args(["show", "--value", "--property=UserspaceTimestampMonotonic"]);
         let start = show.run(ANSWER_TIMEOUT).await.ok()?.trim().parse().ok()?;
+        // systemd's clock stands still while the machine is suspended, and the uptime does not
         let suspended = self
             .uptime()
             .saturating_sub(ClockId::CLOCK_MONOTONIC.now().ok()?.into());
@@ -191,7 +200,8 @@ impl Host for Linux {
             // Kill all writers at once, except the revoked units, which get time to stop. The
             // search starts now because it must end within that time.
             self.signal_writers(resource, Signal::SIGKILL, self.files.revoked().into_keys());
-            return tokio::time::sleep(self.files.stop_time(resource)).await;
+            tokio::time::sleep(self.files.stop_time(resource)).await;
+            return;
         };
         log(format!(
             "stopping {unit}: the machine's lease or its claim has ended"
@@ -237,7 +247,9 @@ impl Host for Linux {
             let stopped = self.stopped_processes(resource);
             // ignore a failure: the next round tries again
             let _ = self.signal_writers(resource, Signal::SIGKILL, []).await;
-            return self.continue_processes(resource, stopped);
+            // wake the paused processes that have survived, such as the `sudo` of a killed writer
+            self.continue_processes(resource, stopped);
+            return;
         };
         let pids = self.services(unit).into_values().flatten();
         let killed = Vec::from_iter(pids.filter_map(|pid| send(Signal::SIGKILL, pid)));

@@ -62,23 +62,7 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         let instances = instances_pattern(&argument.name);
         let is_pattern = argument.is_pattern() || instances.is_some();
         let name = instances.unwrap_or(argument.name);
-        let find = async || {
-            if is_pattern {
-                matching_units(client, &name).await
-            } else {
-                Ok(vec![loaded_unit(client, &name).await?])
-            }
-        };
-        let mut units = find().await;
-        // every error but a failed request means that the unit is missing or not loaded
-        let is_missing = units
-            .as_ref()
-            .is_err_and(|error| !error.is::<ClientError>());
-        if is_missing {
-            wait::until_created(client, &[UnitArgument::new(client.namespace(), &name)]).await;
-            units = find().await;
-        }
-        for unit in units? {
+        for unit in find_units(client, &name, is_pattern).await? {
             let shown = show(cluster, options, &unit, &machine_ids, is_first).await;
             let exit_code = match shown {
                 Err(error) if is_pattern => {
@@ -97,6 +81,32 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         }
     }
     Ok(ExitCode::from(first_failure))
+}
+
+/// Requests the loaded units that a name or a pattern stands for. If there are none, it asks again
+/// after any deployment that is about to create them.
+async fn find_units(
+    client: &Client,
+    name: &str,
+    is_pattern: bool,
+) -> anyhow::Result<Vec<v1::Unit>> {
+    let find = async || {
+        if is_pattern {
+            matching_units(client, name).await
+        } else {
+            Ok(vec![loaded_unit(client, name).await?])
+        }
+    };
+    let units = find().await;
+    // every error but a failed request means that the unit is missing or not loaded
+    let is_missing = units
+        .as_ref()
+        .is_err_and(|error| !error.is::<ClientError>());
+    if !is_missing {
+        return units;
+    }
+    wait::until_created(client, &[UnitArgument::new(client.namespace(), name)]).await;
+    find().await
 }
 
 /// Shows a unit on all its machines. Returns the first exit code of systemctl that is not 0.

@@ -63,28 +63,31 @@ pub(crate) async fn after_deployments_of_credential(
     name: &str,
     blocking: &Blocking,
 ) {
-    let until_end = async |Deployment { set, number, .. }: &Deployment| {
-        let planned = client.deployment(set, *number).await?;
-        if planned
-            .credentials
-            .iter()
-            .any(|credential| credential.name == name)
-        {
-            let mut watch = follow(client, set, *number).await?;
-            while let Ok(changes) = timeout(PATIENCE, watch.next()).await {
-                if changes?.iter().any(Deployment::has_ended) {
-                    return Ok(());
-                }
-            }
-            warnings::warn(&WarningKind::CredentialReplaced.says(format!(
-                "deployment {number} of set {set} continues, and may replace the value of {name}"
-            )));
-        }
-        Ok::<_, ClientError>(())
-    };
     for deployment in in_progress(client).await {
-        let _ = timeout(limit(blocking), until_end(&deployment)).await;
+        let _ = timeout(limit(blocking), after_credential(client, &deployment, name)).await;
     }
+}
+
+/// Waits until one deployment has ended, if it includes the credential. Warns if it stalls.
+async fn after_credential(
+    client: &Client,
+    Deployment { set, number, .. }: &Deployment,
+    name: &str,
+) -> Result<(), ClientError> {
+    let credentials = client.deployment(set, *number).await?.credentials;
+    if credentials.iter().all(|credential| credential.name != name) {
+        return Ok(());
+    }
+    let mut watch = follow(client, set, *number).await?;
+    while let Ok(changes) = timeout(PATIENCE, watch.next()).await {
+        if changes?.iter().any(Deployment::has_ended) {
+            return Ok(());
+        }
+    }
+    warnings::warn(&WarningKind::CredentialReplaced.says(format!(
+        "deployment {number} of set {set} continues, and may replace the value of {name}"
+    )));
+    Ok(())
 }
 
 async fn in_progress(client: &Client) -> Vec<Deployment> {
@@ -117,6 +120,7 @@ enum WaitFor {
 /// A unit that a deployment has yet to change.
 struct OpenUnit {
     is_new: bool,
+    /// `None` for a value that only a later release knows. The command does not wait then.
     progress: Option<Progress>,
 }
 
@@ -145,12 +149,14 @@ async fn after(
                 Some(Progress::Waiting | Progress::InProgress)
             )
         });
-        // Wait without a limit for a unit that does not exist yet, but only while none of the units
-        // is in progress: the command may be meant to stop a unit on which the deployment hangs.
-        let awaits_creation = open.values().any(|unit| unit.is_new)
-            && open
-                .values()
-                .all(|unit| unit.progress == Some(Progress::Waiting));
+        // `stop web` waits without a limit while the deployment has yet to create `web`. Once `web`
+        // is starting, the wait is limited: the deployment may hang on it, and the stop may be the
+        // repair.
+        let has_new_unit = open.values().any(|unit| unit.is_new);
+        let none_has_begun = open
+            .values()
+            .all(|unit| unit.progress == Some(Progress::Waiting));
+        let awaits_creation = has_new_unit && none_has_begun;
         if open.is_empty() || (wait_for == WaitFor::Creation && !awaits_creation) {
             return Ok(());
         }

@@ -39,6 +39,16 @@ enum Job {
     Verification,
 }
 
+/// When to look again whether a job is due.
+enum NextLook {
+    /// At this time, in seconds since the Unix epoch, or after [`RETRY_DELAY`] if that is sooner.
+    At(u64),
+    /// After [`RETRY_DELAY`], because the schedule gives no next time.
+    Later,
+    /// The job has no schedule.
+    Never,
+}
+
 impl Job {
     fn schedule(self, subject: &Subject) -> &[String] {
         match self {
@@ -69,6 +79,7 @@ impl Volumes {
                         .or_insert_with_key(|key| earlier.remove(key).unwrap_or_else(start));
                 }
             }
+            // this aborts the tasks that were not taken over
             drop(earlier);
             tokio::select! {
                 () = changes.next() => {}
@@ -93,8 +104,9 @@ impl Volumes {
     async fn repeat(self, unit: UnitName, job: Job) {
         loop {
             match Box::pin(self.run_if_due(&unit, job)).await {
-                Ok(Some(time)) => sleep_until(time).await,
-                Ok(None) => return,
+                Ok(NextLook::At(time)) => sleep_until(time).await,
+                Ok(NextLook::Later) => sleep_until(u64::MAX).await,
+                Ok(NextLook::Never) => return,
                 Err(error) => {
                     tracing::debug!(%unit, %error, "cannot update the record about backups");
                     sleep(MAX_SLEEP).await;
@@ -103,14 +115,14 @@ impl Volumes {
         }
     }
 
-    /// Runs a job if it is due. Returns when to look again, or `None` if the job has no schedule.
-    async fn run_if_due(&self, unit: &UnitName, job: Job) -> Result<Option<u64>> {
+    /// Runs a job if it is due.
+    async fn run_if_due(&self, unit: &UnitName, job: Job) -> Result<NextLook> {
         let Some(subject) = self
             .held_subjects()
             .into_iter()
             .find(|subject| subject.unit == *unit)
         else {
-            return Ok(Some((unix_time() + MAX_SLEEP).as_secs()));
+            return Ok(NextLook::At((unix_time() + MAX_SLEEP).as_secs()));
         };
         let schedule = job.schedule(&subject);
         let next = next_time(schedule)
@@ -130,25 +142,30 @@ impl Volumes {
             reschedule(state, schedule, &next, now);
             is_due(state, now)
         };
-        if !self.update_backup_record(unit, None, update).await? {
-            return Ok((!schedule.is_empty()).then(|| next.unwrap_or(u64::MAX)));
+        let must_run = self.update_backup_record(unit, None, update).await?;
+        if !must_run {
+            if schedule.is_empty() {
+                return Ok(NextLook::Never);
+            }
+            return Ok(next.map_or(NextLook::Later, NextLook::At));
         }
-        let (_turn, progress) = (
-            timeout(MAX_QUEUE_TIME, TURN.acquire()).await,
-            ProgressSender::default(),
-        );
+        // after the timeout, the job runs without a turn
+        let _turn = timeout(MAX_QUEUE_TIME, TURN.acquire()).await;
+        let progress = ProgressSender::default();
+        let latest_backup = "";
         let result = match job {
             Job::Backup => self
                 .back_up(&subject, &progress)
                 .await
                 .map(|(_, text)| text),
-            Job::Verification => self.verify(unit, "", &progress).await,
+            Job::Verification => self.verify(unit, latest_backup, &progress).await,
         };
         match result {
-            Ok(_) => Ok(Some(now)),
+            Ok(_) => Ok(NextLook::At(now)),
             Err(error) => {
                 tracing::warn!(%unit, ?job, error = format!("{error:#}"), "a job on backups has failed");
-                Ok(Some(next_time(schedule).await.unwrap_or(u64::MAX)))
+                let next = next_time(schedule).await;
+                Ok(next.map_or(NextLook::Later, NextLook::At))
             }
         }
     }

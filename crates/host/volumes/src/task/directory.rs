@@ -4,8 +4,11 @@
 //! image (a [`Pool`]). New data is first prepared beside it, as `incoming`, `restored` or the
 //! subvolume `next`. Data that is *set aside* is kept under another name.
 //!
-//! Such data counts as *moved* if all of it was copied, and as *replaced* if it may have writes
-//! that the valid data lacks. Any step may be interrupted and repeated.
+//! Data that is set aside counts as *moved* if all of it was copied, and as *replaced* if it may
+//! have writes that the valid data lacks. After a planned move from m1 to m2, the directory on m1 is
+//! moved. After a failover or a restore, it is replaced.
+//!
+//! Any step may be interrupted and repeated.
 
 use std::fs;
 use std::path::Path;
@@ -45,7 +48,7 @@ pub(crate) struct History {
 impl History {
     /// The state of `live`, if that is known.
     fn live(&self) -> Option<State> {
-        self.custody.size.and(self.custody.state())
+        self.custody.state().filter(|_| self.custody.has_image())
     }
 
     /// The state of the plain directory, if that is known.
@@ -77,27 +80,36 @@ pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<
             replace(place, RESTORED, OldKind::Moved, history)?
         }
         Source::Restored => replace(place, RESTORED, OldKind::Replaced, history)?,
-        Source::Replica { size } => {
-            let pool = Pool::create(&place.name, size)?;
-            pool.prepare_from_replica()?;
-            // `live` may be from an interrupted attempt, so its state is unknown
-            return make_live(place, &pool, None).and_then(|()| mount(place, history));
-        }
-        Source::Subvolume { .. } => {
-            let pool = Pool::require(&place.name)?;
-            make_live(place, &pool, history.live())?;
-            // drop the old snapshots: the new `live` reuses inode numbers of the previous one, so
-            // an incremental send could be wrong
-            old::keep_diverged(place, &pool, &history.lineage)?;
-            return pool.delete_snapshots().and_then(|()| mount(place, history));
-        }
+        Source::Replica { size } => return install_replica(place, size, history),
+        Source::Subvolume { .. } => return install_subvolume(place, history),
     }
+    // the data has not come from the image, which may still have snapshots of earlier data
     match Pool::open(&place.name)? {
         Some(_) if claim.reason == Reason::Copy => discard(place, history),
         // keep the snapshots for now: the holder deletes them when it has newer ones
         Some(pool) => old::keep_diverged(place, &pool, &history.lineage),
         None => Ok(()),
     }
+}
+
+/// Continues the volume from this machine's newest snapshot.
+fn install_replica(place: &Place, size: u64, history: &History) -> Result<()> {
+    let pool = Pool::create(&place.name, size)?;
+    pool.prepare_from_replica()?;
+    // `live` may be from an interrupted attempt, so its state is unknown
+    make_live(place, &pool, None)?;
+    mount(place, history)
+}
+
+/// Continues the volume from the subvolume `next`, which has restored data or is empty.
+fn install_subvolume(place: &Place, history: &History) -> Result<()> {
+    let pool = Pool::require(&place.name)?;
+    make_live(place, &pool, history.live())?;
+    old::keep_diverged(place, &pool, &history.lineage)?;
+    // drop the old snapshots: the new `live` reuses inode numbers of the previous one, so an
+    // incremental send could be wrong
+    pool.delete_snapshots()?;
+    mount(place, history)
 }
 
 /// Puts a directory from the work directory in place, unless that has happened.
@@ -130,14 +142,17 @@ pub(super) fn release_failed_image(place: &Place) -> Result<()> {
     Ok(())
 }
 
+/// Clears the volume's path of the present data, whether that is in the image or a plain directory.
 pub(super) fn set_aside(place: &Place, kind: OldKind, history: &History) -> Result<()> {
     release_failed_image(place)?;
-    match (Pool::open(&place.name)?, kind, history.live()) {
-        // delete `live` after a move: the latest snapshot, or the directory that replaces it, has
-        // the same content
-        (Some(pool), OldKind::Moved, Some(_)) => unmount(place).and_then(|()| pool.delete(LIVE))?,
-        (Some(pool), _, state) => old::keep_live(place, &pool, state)?,
-        (None, ..) => {}
+    if let Some(pool) = Pool::open(&place.name)? {
+        if matches!(kind, OldKind::Moved) && history.live().is_some() {
+            // the latest snapshot, or the directory that replaces `live`, has the same content
+            unmount(place)?;
+            pool.delete(LIVE)?;
+        } else {
+            old::keep_live(place, &pool, history.live())?;
+        }
     }
     // a plain directory of unknown state may have data of its own, so it counts as replaced
     let kind = history.plain().map_or(OldKind::Replaced, |_| kind);
@@ -234,10 +249,10 @@ pub(super) fn offer_restored(place: &Place) -> Result<Source> {
         return sync(&restored).map(|()| Source::Restored);
     };
     let prepared = pool.prepare_from_directory(&restored);
-    if prepared.is_err()
-        && survey(&restored, Duration::MAX)?.bytes < pool.size()?
-        && require_space(&place.work, pool.size()?).is_ok()
-    {
+    let fits_only_alone =
+        prepared.is_err() && survey(&restored, Duration::MAX)?.bytes < pool.size()?;
+    // the disk then needs room for the present data, which must leave the image
+    if fits_only_alone && require_space(&place.work, pool.size()?).is_ok() {
         return sync(&restored).map(|()| Source::Restored);
     }
     let prepared = prepared.context("it does not fit into the image; raise VolumeSize=");
@@ -258,29 +273,9 @@ pub(super) fn carry_out_upkeep(place: &Place, upkeep: Upkeep) -> Result<()> {
             create_directory(&restored, 0o755)?;
             report(&Report::Prepared(offer_restored(place)?))
         }
-        Upkeep::MakeRoom => Pool::open(&place.name)?.map_or(Ok(()), |pool| {
-            old::make_room(place, &pool)?;
-            let _lock = lock(&place.name)?;
-            if pool.has_abandoned_snapshot()? {
-                pool.free_space()
-            } else {
-                Ok(())
-            }
-        }),
+        Upkeep::MakeRoom => make_room(place),
         Upkeep::Remove => remove_all(place),
-        Upkeep::RemoveOld => {
-            let all = place.old_directories();
-            let is_in_image = all
-                .iter()
-                .any(|directory| Path::new(&directory.path).is_symlink());
-            all.iter()
-                .try_for_each(|directory| old::remove(place, directory))?;
-            if is_in_image {
-                Pool::require(&place.name)?.remove_if_unused()
-            } else {
-                Ok(())
-            }
-        }
+        Upkeep::RemoveOld => remove_old(place),
         Upkeep::Expire(expired) => {
             let mut all = place
                 .old_directories()
@@ -291,7 +286,36 @@ pub(super) fn carry_out_upkeep(place: &Place, upkeep: Upkeep) -> Result<()> {
     }
 }
 
-/// Returns the source of a claim on a state that the machine has.
+/// Frees space in the image, if there is one.
+fn make_room(place: &Place) -> Result<()> {
+    let Some(pool) = Pool::open(&place.name)? else {
+        return Ok(());
+    };
+    old::make_room(place, &pool)?;
+    let _lock = lock(&place.name)?;
+    if pool.has_abandoned_snapshot()? {
+        pool.free_space()?;
+    }
+    Ok(())
+}
+
+/// Deletes all data that was set aside, and an image that has held nothing else.
+fn remove_old(place: &Place) -> Result<()> {
+    let all = place.old_directories();
+    // data that was set aside within the image appears as a link
+    let is_in_image = all
+        .iter()
+        .any(|directory| Path::new(&directory.path).is_symlink());
+    for directory in &all {
+        old::remove(place, directory)?;
+    }
+    if is_in_image {
+        Pool::require(&place.name)?.remove_if_unused()?;
+    }
+    Ok(())
+}
+
+/// Makes the data at `location` ready to become the valid data. Returns where [`install`] finds it.
 fn prepare(place: &Place, location: &Location) -> Result<Source> {
     let missing = format!(
         "the machine has no data of {}; select another one with --machine",

@@ -6,7 +6,8 @@
 //! a [`Note`].
 //!
 //! A *pin* is a file that keeps the snapshots which another machine also has, so that only a
-//! difference needs to be sent to it. The *holder* is the machine with the valid data.
+//! difference needs to be sent to it. If m1 holds the volume and has sent snapshot 8 to m2, it pins
+//! 8 for m2. Snapshot 8 then outlives 9 and 10, until m2 has a newer one or the pin expires.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -42,11 +43,11 @@ const CLEANING_PATIENCE: Duration = Duration::from_secs(20);
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Note {
-    /// Its generation.
+    /// The generation that it belongs to, with its origin and branch.
     pub(super) of: State,
-    /// The accounts of its holder.
+    /// The users and groups of its holder, whose IDs may differ on another machine.
     pub(super) owners: Owners,
-    /// On the holder: the result of [`Pool::capture`].
+    /// On the holder: the subvolumes within `live` that [`Pool::capture`] has copied into it.
     pub(super) nested: Nested,
 }
 
@@ -92,10 +93,16 @@ impl Pool {
         Ok(all)
     }
 
+    /// The snapshots including incomplete ones, the oldest first.
     fn all_snapshots(&self) -> Result<Vec<Snapshot>> {
-        let entries = fs::read_dir(self.path(SNAPSHOTS)).into_iter().flatten();
-        let names = entries.map(|entry| Ok(Snapshot::parse(&entry?.file_name().to_string_lossy())));
-        let mut all = Vec::from_iter(names.collect::<Result<Vec<_>>>()?.into_iter().flatten());
+        let Ok(entries) = fs::read_dir(self.path(SNAPSHOTS)) else {
+            return Ok(Vec::new());
+        };
+        let mut all: Vec<Snapshot> = Vec::new();
+        for entry in entries {
+            let name = entry?.file_name();
+            all.extend(Snapshot::parse(&name.to_string_lossy()));
+        }
         all.sort();
         Ok(all)
     }
@@ -146,15 +153,14 @@ impl Pool {
         noted.map_or(snapshot.time(), crate::since_epoch)
     }
 
-    /// Whether a snapshot holds deleted data although no replica has asked for a new one lately.
+    /// Whether the newest snapshot only wastes space: no replica has asked for a new one lately,
+    /// and it keeps data that `live` has changed or deleted since.
     pub(super) fn has_abandoned_snapshot(&self) -> Result<bool> {
-        let is_old = |snapshot: &Snapshot| {
-            self.complete_until(*snapshot) + Pressure::Full.pin_time() < unix_time()
+        let Some(newest) = self.snapshots()?.pop() else {
+            return Ok(false);
         };
-        self.snapshots()?
-            .pop()
-            .filter(is_old)
-            .map_or(Ok(false), |snapshot| self.has_changed_since(snapshot))
+        let is_old = self.complete_until(newest) + Pressure::Full.pin_time() < unix_time();
+        Ok(is_old && self.has_changed_since(newest)?)
     }
 
     /// Deletes the snapshots and local backups, which only speed up copies and restores, and waits
@@ -197,7 +203,7 @@ impl Pool {
     }
 
     /// Takes a snapshot of `live`. Its number is higher than any that a replica has, whatever the clock
-    /// says.
+    /// says. `theirs` are the snapshots of the replica that asks.
     pub(super) fn take_snapshot(
         &self,
         of: State,
@@ -211,11 +217,9 @@ impl Pool {
         let known = pinned
             .chain(self.all_snapshots()?)
             .chain(theirs.iter().copied());
-        let (known, now) = (
-            known.filter(|snapshot| snapshot.generation == of.generation),
-            unix_time(),
-        );
+        let now = unix_time();
         let number = known
+            .filter(|snapshot| snapshot.generation == of.generation)
             .map(|snapshot| snapshot.number.saturating_add(1))
             .fold(u64::try_from(now.as_millis())?, u64::max);
         let snapshot = Snapshot {
@@ -260,7 +264,7 @@ impl Pool {
         self.read_pin(&format!("{PIN_PREFIX}{name}")).pop()
     }
 
-    /// Keeps only this snapshot, for the holder that has sent it.
+    /// Pins a snapshot for the holder that has sent it, and removes all other pins.
     pub(super) fn pin_only(&self, holder: &str, snapshot: Snapshot) -> Result<()> {
         let others = self
             .names(PIN_PREFIX)?
@@ -271,7 +275,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Lets the time of all pins begin again.
+    /// Resets the age of all pins, which postpones their expiry.
     pub(super) fn renew_pins(&self) -> Result<()> {
         let renew = |pin: &String| File::open(self.path(pin))?.set_modified(SystemTime::now());
         self.names(PIN_PREFIX)?

@@ -31,9 +31,10 @@ pub(crate) async fn get(
     let unit = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let machine = MachineId::parse(query.first(param::Machine).unwrap_or_default())
         .map_err(ApiError::bad_request)?;
-    let is_member = matches!(caller, Caller::Machine(_));
-    // a member has checked the request: it answers other members only for itself
-    if !is_member && !api.has_unit(&unit).await? {
+    // If a client asks m1 about m2, m1 checks that the unit exists, and forwards the request. m2
+    // neither checks it again nor forwards it further.
+    let is_forwarded = matches!(caller, Caller::Machine(_));
+    if !is_forwarded && !api.has_unit(&unit).await? {
         return Err(ApiError::no_such_unit());
     }
     let (this_machine, tools) = api.this_machine()?;
@@ -43,7 +44,7 @@ pub(crate) async fn get(
     } else if machine == *this_machine {
         let output = tools.status(&unit, query.is_on(param::Color)).await;
         output.map(report)
-    } else if is_member {
+    } else if is_forwarded {
         return Err(ApiError::no_such_machine());
     } else {
         let cluster = api.cluster.as_ref().ok_or_else(ApiError::cannot_forward)?;

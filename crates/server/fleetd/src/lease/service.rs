@@ -1,4 +1,11 @@
 //! `fleet:lease.service`: takes the place of a fleetd that has ended, until the next one has registered.
+//!
+//! It renews the machine's lease, and with it the *grants*: the local files that say until when
+//! fenced units, volumes and addresses may be used. It also sends snapshots to replicas, and keeps
+//! the routes of the front current. Its settings come from the [`Handoff`] file that fleetd wrote.
+//!
+//! If fleetd is back within 2 s, the cluster notices nothing. After that, the service records that
+//! fleetd is down. After two minutes it lets the lease end, and the machine is lost.
 
 use std::convert::Infallible;
 use std::fs::{self, File};
@@ -132,10 +139,12 @@ async fn keep_lease(
         addresses: AddressFiles::new(&handoff.addresses),
         uptime: Arc::new(os::time::boot_time),
     };
-    let connected = stop.run_until_cancelled(connect(handoff)).await;
-    let Some(registry) = connected.transpose()?.flatten() else {
-        stop.run_until_cancelled(timeout(MAX_ABSENCE, extend_without_store(&grants)))
-            .await;
+    let Some(connected) = stop.run_until_cancelled(connect(handoff)).await else {
+        return Ok(());
+    };
+    let Some(registry) = connected? else {
+        let extended = timeout(MAX_ABSENCE, extend_without_store(&grants));
+        stop.run_until_cancelled(extended).await;
         return Ok(());
     };
     let machine = Machine {
@@ -145,6 +154,7 @@ async fn keep_lease(
     let deadline = Instant::now() + MAX_ABSENCE;
     let inherited = timeout(MAX_ABSENCE, inherit(&registry, &machine));
     let Some(Ok(Some(lease))) = stop.run_until_cancelled(inherited).await else {
+        // the service was stopped, the store did not answer in time, or there is no lease to keep
         return Ok(());
     };
     let membership = lease.membership.clone();
@@ -210,6 +220,7 @@ async fn report_absence(registry: &Registry, mut lease: InheritedLease) {
     sleep(LAST_WRITES_TIME).await;
 }
 
+/// Records that fleetd is down. Returns false if the next fleetd has registered.
 async fn announce(registry: &Registry, lease: &mut InheritedLease) -> Result<bool, records::Error> {
     let records = registry.snapshot(&[RecordKind::Replicas]).await?.volumes;
     let machine = &lease.membership.machine.id;

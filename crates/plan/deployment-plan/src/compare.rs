@@ -324,7 +324,7 @@ impl Comparison<'_> {
         let earlier = earlier.and_then(|content| content.unit(job.name.as_str()));
         *kind == Kind::Job { remains: false }
             && earlier.is_some_and(|earlier| {
-                earlier.is_present()
+                earlier.exists_afterwards()
                     && earlier.hash == job.hash
                     && (earlier.state == job.state || self.has_undone)
             })

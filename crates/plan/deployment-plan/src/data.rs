@@ -42,7 +42,7 @@ pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -
     let units = content
         .units
         .iter()
-        .filter(|unit| unit.is_present() && !unit.name.is_template());
+        .filter(|unit| unit.exists_afterwards() && !unit.name.is_template());
     units
         .filter_map(|unit| backup(unit).filter(|_| unit.action.is_change() || *changes_job))
         .collect()
@@ -238,7 +238,11 @@ pub(crate) fn start_after_restore(
     let attempt = latest.filter(|(deployment, _)| {
         deployment.restores_data() && deployment.phase != Phase::Succeeded
     });
-    for unit in content.units.iter_mut().filter(|unit| unit.is_present()) {
+    for unit in content
+        .units
+        .iter_mut()
+        .filter(|unit| unit.exists_afterwards())
+    {
         let Some(present) = cluster.units.get(&unit.name) else {
             continue;
         };

@@ -142,7 +142,7 @@ struct Services(Vec<UnitName>);
 
 impl Services {
     fn new(content: &Content) -> Self {
-        let units = content.units.iter().filter(|unit| unit.is_present());
+        let units = content.units.iter().filter(|unit| unit.exists_afterwards());
         let names: BTreeSet<UnitName> = units.map(|unit| Rollout::service(&unit.name)).collect();
         Services(names.into_iter().collect())
     }
@@ -155,7 +155,7 @@ impl Services {
         &self,
         content: &'a Content,
     ) -> impl Iterator<Item = (&'a DeployedUnit, usize)> {
-        let units = content.units.iter().filter(|unit| unit.is_present());
+        let units = content.units.iter().filter(|unit| unit.exists_afterwards());
         units.filter_map(|unit| Some((unit, self.find(&unit.name)?)))
     }
 

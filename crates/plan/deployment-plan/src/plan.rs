@@ -277,7 +277,7 @@ fn has_changes(content: &Content) -> bool {
 fn is_repetition(content: &Content, earlier: &Content) -> bool {
     fn members(content: &Content) -> impl Iterator<Item = (&UnitName, Hash)> {
         let units = content.units.iter();
-        let members = units.filter(|unit| unit.is_present() && !unit.outside);
+        let members = units.filter(|unit| unit.exists_afterwards() && !unit.outside);
         members.map(|unit| (&unit.name, unit.hash))
     }
     !has_changes(content)

@@ -87,8 +87,8 @@ impl<'a> Successors<'a> {
     fn new(content: &'a Content, files: &Files, cluster: &Cluster) -> Self {
         let mut successors = Successors::default();
         let launched = content.units.iter();
-        let launched =
-            launched.filter(|unit| unit.is_present() && unit.state == DesiredState::Launched);
+        let launched = launched
+            .filter(|unit| unit.exists_afterwards() && unit.state == DesiredState::Launched);
         for unit in launched {
             let (Some(group), Some(file)) = (unit.group, files.get(&unit.hash)) else {
                 continue;

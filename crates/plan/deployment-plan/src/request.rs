@@ -171,7 +171,7 @@ impl Request {
             .map(|credential| (credential.name.as_str(), credential))
             .collect();
         let mut units = BTreeMap::new();
-        for unit in content.units.iter().filter(|unit| unit.is_present()) {
+        for unit in content.units.iter().filter(|unit| unit.exists_afterwards()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
             let file = with_kept_credentials(&stored.file, &kept);
             // load an outdated job without running it

@@ -306,7 +306,8 @@ impl<'a> Instances<'a> {
             .units
             .iter()
             .filter(|unit| unit.group == Some(group));
-        let (new, old): (Vec<&DeployedUnit>, Vec<_>) = members.partition(|unit| unit.is_present());
+        let (new, old): (Vec<&DeployedUnit>, Vec<_>) =
+            members.partition(|unit| unit.exists_afterwards());
         let services = |units: &[&DeployedUnit]| {
             BTreeSet::from_iter(units.iter().map(|unit| Rollout::service(&unit.name)))
         };

@@ -89,7 +89,11 @@ fn describe_restores(request: &Request, cluster: &Cluster) -> Option<Vec<Warning
 
 /// Warns of each `VolumeSize=` that a machine cannot provide.
 pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
-    let units = plan.content.units.iter().filter(|unit| unit.is_present());
+    let units = plan
+        .content
+        .units
+        .iter()
+        .filter(|unit| unit.exists_afterwards());
     let all = units.filter_map(|unit| {
         Some(volume::shortfalls_of(
             cluster,

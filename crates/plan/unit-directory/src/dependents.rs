@@ -44,7 +44,11 @@ pub(crate) fn removed_networks(plan: &Plan) -> impl Iterator<Item = String> {
             .unit(name)
             .is_some_and(|unit| unit.action.is_removal())
     };
-    let staying = plan.content.units.iter().filter(|unit| unit.is_present());
+    let staying = plan
+        .content
+        .units
+        .iter()
+        .filter(|unit| unit.exists_afterwards());
     staying.filter_map(move |unit| {
         let mut uses = Quadlet::of(plan.files.get(&unit.hash)?)?.uses().into_iter();
         let lost = uses.find(|used| {

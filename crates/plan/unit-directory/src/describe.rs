@@ -52,7 +52,12 @@ impl Description<'_> {
     ) -> v2::Deployment {
         // by group, the units that go away; the group's other units are said to replace them
         let mut predecessors: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
-        for unit in self.content.units.iter().filter(|unit| !unit.is_present()) {
+        for unit in self
+            .content
+            .units
+            .iter()
+            .filter(|unit| !unit.exists_afterwards())
+        {
             if let Some(group) = unit.group {
                 let names = predecessors.entry(group).or_default();
                 names.push(unit.name.as_str());
@@ -60,7 +65,11 @@ impl Description<'_> {
         }
         // `destroy --set` deploys no directory and leaves no unit
         let destroys_set = deployment.directory.is_empty()
-            && !self.content.units.iter().any(DeployedUnit::is_present);
+            && !self
+                .content
+                .units
+                .iter()
+                .any(DeployedUnit::exists_afterwards);
         let mut described = v2::Deployment::new(set, deployment);
         for unit in &self.content.units {
             if unit.action == Action::Unchanged && !self.with_unchanged {
@@ -68,7 +77,8 @@ impl Description<'_> {
                 continue;
             }
             let replaced = unit.group.and_then(|group| predecessors.get(&group));
-            let replaced = replaced.filter(|_| unit.is_present() && !unit.name.is_template());
+            let replaced =
+                replaced.filter(|_| unit.exists_afterwards() && !unit.name.is_template());
             let reason = special_reason(deployment, unit, destroys_set)
                 .unwrap_or_else(|| self.reason(unit, replaced.map_or(&[], Vec::as_slice)));
             described.units.push(v2::DeploymentUnit {
@@ -171,7 +181,7 @@ fn special_reason(
     unit: &DeployedUnit,
     destroys_set: bool,
 ) -> Option<String> {
-    if deployment.restores_data() && unit.is_present() {
+    if deployment.restores_data() && unit.exists_afterwards() {
         return Some("returns with the data".to_owned());
     }
     match (unit.action, deployment.undoes) {

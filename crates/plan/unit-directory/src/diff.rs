@@ -81,7 +81,7 @@ struct Side<'a> {
 impl<'a> Side<'a> {
     fn new(cluster: &'a Cluster, content: &'a Content) -> Self {
         let members = content.units.iter();
-        let members = members.filter(|unit| unit.is_present() && !unit.outside);
+        let members = members.filter(|unit| unit.exists_afterwards() && !unit.outside);
         let units: BTreeMap<&UnitName, Hash> =
             members.map(|unit| (&unit.name, unit.hash)).collect();
         let templates = units.iter().filter(|(name, _)| name.is_template());

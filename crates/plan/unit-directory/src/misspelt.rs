@@ -74,7 +74,7 @@ pub(crate) fn unknown_names(
     let stays = |name: &&UnitName| {
         content
             .unit(name.as_str())
-            .is_none_or(|unit| unit.is_present())
+            .is_none_or(|unit| unit.exists_afterwards())
     };
     let names = units.keys().chain(cluster.units.keys().filter(stays));
     let known: BTreeSet<String> = names.filter_map(label_of).collect();

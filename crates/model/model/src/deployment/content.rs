@@ -189,7 +189,7 @@ impl DeployedUnit {
     }
 
     /// Whether the unit exists after the deployment.
-    pub fn is_present(&self) -> bool {
+    pub fn exists_afterwards(&self) -> bool {
         !self.action.is_removal()
     }
 

@@ -17,7 +17,7 @@ use super::run::Run;
 
 impl<'a> Run<'a, '_> {
     /// Whether a group must wait for the promotion before it begins.
-    pub(super) fn is_held(&self, group: usize) -> bool {
+    pub(super) fn awaits_promotion(&self, group: usize) -> bool {
         self.deployment.canary && !self.layout.precedes_pause(group)
     }
 
@@ -25,7 +25,7 @@ impl<'a> Run<'a, '_> {
     pub(super) fn has_reached_pause(&self) -> bool {
         let mut groups = self.deployment.groups.iter().enumerate();
         let is_at_rest = groups.all(|(group, state)| match state {
-            GroupState::Waiting => self.is_held(group),
+            GroupState::Waiting => self.awaits_promotion(group),
             state => matches!(state, GroupState::Paused | GroupState::Succeeded),
         });
         let has_changes =

@@ -43,6 +43,7 @@ impl Run<'_, '_> {
         }
         self.deployment.phase = Phase::Running;
         for group in open {
+            // groups with the same `tie` roll back together, so an earlier pass may have covered it
             if !self.deployment.groups[group].is_unsuccessful() {
                 self.withdraw(self.layout.content.groups[group].tie);
             }

@@ -137,7 +137,7 @@ impl<'a> Run<'a, '_> {
         // removes, such as a surplus instance, is to keep its old version until then.
         for (id, target) in &mut rollout.targets {
             let planned = self.layout.content.unit(id.unit.as_str());
-            if planned.is_some_and(|planned| !planned.is_present()) {
+            if planned.is_some_and(|planned| !planned.exists_afterwards()) {
                 (target.to, target.state) = (target.from, Progress::Waiting);
             }
         }

@@ -110,7 +110,7 @@ impl Run<'_, '_> {
     fn load_all(&mut self) -> bool {
         let mut is_complete = true;
         for planned in &self.layout.content.units {
-            if !planned.is_present() {
+            if !planned.exists_afterwards() {
                 is_complete &= self.destroy(&planned.name);
             } else if let Some(unit) = self.cluster.units.get(&planned.name) {
                 let mut record = UnitRecord::from(unit);

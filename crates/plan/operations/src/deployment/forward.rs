@@ -6,7 +6,11 @@
 //!
 //! A group passes through `Waiting` (for earlier groups), `TakingOver` (its predecessors stop),
 //! `Starting` (its records are written) and `Checking` (until its units have settled). A second
-//! attempt returns from `Checking` to `TakingOver`.
+//! attempt returns from `Checking` to `TakingOver`. A group with a healthy canary is `Paused`
+//! until the operator promotes the deployment.
+//!
+//! A [`DeployedUnit`] is the plan for a unit, and a [`Unit`] is its present record. A planned unit
+//! is *inherited* if a deployment that this one has replaced may have changed it already.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -68,6 +72,7 @@ impl<'a> Run<'a, '_> {
             let next = match state {
                 GroupState::Waiting => self.wait(group, ready),
                 GroupState::TakingOver => {
+                    // a renamed template first replaces its instances pair by pair
                     let has_room = self.hand_over_instances(group)? && self.take_over(group);
                     if has_room {
                         GroupState::Starting
@@ -113,7 +118,7 @@ impl<'a> Run<'a, '_> {
         let has_canary_failed = self.deployment.canary && !self.deployment.failures.is_empty();
         if has_canary_failed || earlier.any(GroupState::is_unsuccessful) {
             GroupState::Skipped
-        } else if !self.is_held(group) && after.all(has_passed) {
+        } else if !self.awaits_promotion(group) && after.all(has_passed) {
             GroupState::TakingOver
         } else {
             GroupState::Waiting
@@ -134,29 +139,32 @@ impl<'a> Run<'a, '_> {
         is_complete
     }
 
-    /// Makes a unit give up its place. Returns whether it has.
-    pub(super) fn stop(&mut self, unit: &DeployedUnit) -> bool {
-        let record = self.cluster.units.get(&unit.name);
+    /// Stops a predecessor, or a group's own unit before a second attempt. Returns whether the
+    /// group may continue.
+    pub(super) fn stop(&mut self, planned: &DeployedUnit) -> bool {
+        let record = self.cluster.units.get(&planned.name);
         let Some(record) = record.filter(|record| self.owns(record)) else {
             return true;
         };
         self.observer.note_served_domains(record);
-        // Prefer a stop, with which the unit keeps its machine for a rollback. A pruned unit that
-        // was only loaded is unloaded, because its socket may have started it.
-        let was_loaded = unit
+        let is_pruned = !planned.exists_afterwards();
+        let was_loaded = planned
             .before
             .as_ref()
             .is_some_and(|before| before.state == DesiredState::Loaded);
-        let unloads = unit.unloads || (was_loaded && !unit.is_present());
-        let stopped = if unloads {
+        // Prefer a stop, with which the unit keeps its machine for a rollback. A pruned unit is
+        // unloaded if it must leave the machine for its successor (`unloads`), or if it was only
+        // loaded, because its socket may have started it.
+        let stopped = if planned.unloads || (is_pruned && was_loaded) {
             DesiredState::Inactive
         } else {
             record.desired.min(DesiredState::Loaded)
         };
-        let must_stop = !unit.is_present() || unit.state == DesiredState::Launched;
         let is_recorded = self.set_desired(record, stopped);
-        let awaits_stop = || must_stop && self.observer.may_run(&unit.name);
-        is_recorded && !awaits_stop()
+        // do not wait for a unit that stays loaded: if its socket has started it, it keeps running
+        let waits_for_stop = is_pruned || planned.state == DesiredState::Launched;
+        let is_stopping = waits_for_stop && self.observer.may_run(&planned.name);
+        is_recorded && !is_stopping
     }
 
     /// Writes the records and rollouts of a group. Returns whether nothing was left to write.
@@ -198,6 +206,7 @@ impl<'a> Run<'a, '_> {
             } else {
                 planned.desired()
             };
+            // an instance that was started by hand gets the new file, but stays outside the set
             let own_set = (!planned.outside).then(|| Arc::clone(self.set));
             goals.push(Goal {
                 unit,
@@ -345,7 +354,8 @@ impl<'a> Run<'a, '_> {
     /// entry in this deployment's rollout, if it has one.
     ///
     /// The rollout has judged its targets already, except for those that no machine could run. Such
-    /// a target is judged here, but its being pending does not count against the version.
+    /// a target is judged here, but its being pending does not count against the version. A global
+    /// unit has one target per machine, and is always left to the rollout.
     fn check_health(
         &mut self,
         unit: &Unit,
@@ -404,6 +414,7 @@ impl<'a> Run<'a, '_> {
             .layout
             .removals()
             .filter(|unit| unit.action == Action::Remove && !is_job(unit))
+            // skip the units that are predecessors of a group already
             .filter(|unit| self.deployment.group_of(unit).is_none())
             .filter(is_neighbor)
             .map(|unit| Rollout::service(&unit.name))

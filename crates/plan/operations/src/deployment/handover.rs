@@ -125,10 +125,11 @@ impl<'a> Run<'a, '_> {
     fn pairs(&self, group: usize) -> Option<Vec<Pair<'a>>> {
         let predecessors = self.predecessors(group);
         let service = Rollout::service(&predecessors.first()?.name);
-        let is_pruned_instance =
+        // `unloads` means that a stop is not enough: the unit must leave its machine
+        let is_stoppable_instance =
             |old: &&DeployedUnit| !old.unloads && Rollout::service(&old.name) == service;
-        let is_one_to_one =
-            self.layout.services(group).count() == 1 && predecessors.iter().all(is_pruned_instance);
+        let is_one_to_one = self.layout.services(group).count() == 1
+            && predecessors.iter().all(is_stoppable_instance);
         // a second attempt follows a failure, and first stops all that may have been in the way
         if !is_one_to_one || self.is_second_attempt(group) {
             return None;

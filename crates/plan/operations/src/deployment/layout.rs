@@ -141,7 +141,10 @@ fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
         .collect();
     // A removed unit has a group only if that group replaces it, as in a rename. The group then
     // waits for the unit to stop.
-    let removed = content.units.iter().filter(|unit| !unit.is_present());
+    let removed = content
+        .units
+        .iter()
+        .filter(|unit| !unit.exists_afterwards());
     let replacing_groups: BTreeSet<usize> = removed.filter_map(|unit| unit.group).collect();
     // A follower is tied to its anchor: in the example, the migration follows `web.service`. The
     // anchor may come too late if it waits for an earlier stage or for a removed unit to stop.

@@ -76,7 +76,7 @@ impl Run<'_, '_> {
         if changed.is_empty() {
             return changed;
         }
-        let planned = content.units.iter().filter(|unit| unit.is_present());
+        let planned = content.units.iter().filter(|unit| unit.exists_afterwards());
         let planned = self.uses(planned.map(|unit| unit.hash));
         let current_uses = self.uses(self.cluster.units.values().map(|unit| unit.hash));
         let is_all_rolled_back =

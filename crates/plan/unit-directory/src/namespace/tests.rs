@@ -125,7 +125,12 @@ impl Player {
         let plan = Plan::apply(&set, directory, &request, origin, cluster, credentials)?;
         let warnings = plain_verdict(&plan.findings).map_err(Refusal::new)?;
         let plan = plan.deployment;
-        for unit in plan.content.units.iter().filter(|unit| unit.is_present()) {
+        for unit in plan
+            .content
+            .units
+            .iter()
+            .filter(|unit| unit.exists_afterwards())
+        {
             let file = plan.files[&unit.hash].clone();
             let stored = FileRecord { file, revision: 1 };
             cluster.apply(RecordChange::File(unit.hash, Some(stored)));

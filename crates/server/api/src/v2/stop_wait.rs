@@ -70,7 +70,7 @@ fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let deployment = cluster.sets.get(set)?.active()?;
     let content = cluster.deployment_content(deployment)?;
     let planned = content.unit(unit.as_str())?;
-    if planned.is_present() {
+    if planned.exists_afterwards() {
         return None;
     }
     // the group of a removed unit is the group that takes its place

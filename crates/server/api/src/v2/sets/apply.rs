@@ -367,7 +367,7 @@ async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
         .content
         .units
         .iter()
-        .filter(|unit| unit.has_new_version() || (restores && unit.is_present()));
+        .filter(|unit| unit.has_new_version() || (restores && unit.exists_afterwards()));
     let files = Vec::from_iter(changed.filter_map(|unit| plan.files.get(&unit.hash)));
     let checked = api.require_files(files.iter().map(|file| &***file)).await;
     files

@@ -217,7 +217,7 @@ impl Session {
         let is_open = returns_to
             .and_then(|it| cluster.deployment_content(it))
             .is_some_and(|it| {
-                let template = it.unit(TEMPLATE).filter(|it| it.is_present());
+                let template = it.unit(TEMPLATE).filter(|it| it.exists_afterwards());
                 template.is_some_and(|it| {
                     model::requirements::instances(&cluster.files[&it.hash].file).is_none()
                 })

@@ -333,7 +333,10 @@ fn is_backend(unit: &Requirements, port_name: &str) -> bool {
 /// containers, whose engine adds firewall rules of its own, and units with `Address=`, because the
 /// other machines do not have that address yet.
 fn takes_its_port_along(unit: &Requirements) -> bool {
-    let is_engine = |subject: &Subject| matches!(subject, Subject::Program(name) if name.ends_with("docker") || name.ends_with("podman"));
+    let is_engine = |subject: &Subject| match subject {
+        Subject::Program(name) => name.ends_with("docker") || name.ends_with("podman"),
+        _ => false,
+    };
     let is_container = unit.is_quadlet || unit.needs.iter().any(|need| is_engine(&need.subject));
     !stays_on_its_machine(unit) && !is_container && unit.addresses.is_empty()
 }

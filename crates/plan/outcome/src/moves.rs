@@ -70,6 +70,7 @@ fn attempt_on<'a>(status: &'a UnitStatus, machine_id: &str) -> Option<&'a Failed
 
 fn failed_attempt(unit: &str, attempt: &FailedAttempt) -> MoveOutcome {
     let machine = Machine::new(&attempt.machine_id, &attempt.primary_ip);
+    // `condition` is the unmet `Condition...=` or `Assert...=`; empty if the unit itself has failed
     match Ending::unmet(&attempt.condition) {
         _ if attempt.condition.is_empty() => Err(Reason::Rescheduled(unit.to_owned(), machine)),
         skip @ Ending::Skipped(_) => Ok(Success::Skipped(skip.explanation(), Some(machine))),

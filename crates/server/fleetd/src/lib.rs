@@ -1,7 +1,8 @@
 //! The daemon of a machine: `fleetd`.
 //!
 //! [`process`] starts it, handles signals and ends it. [`daemon`] runs its components: the
-//! membership, the engine, the agent and the API. Tests start several daemons in one process.
+//! membership, the engine (leader election and scheduling), the agent and the API. Tests start
+//! several daemons in one process.
 
 pub mod args;
 pub mod config;

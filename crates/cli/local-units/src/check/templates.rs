@@ -1,5 +1,8 @@
 //! Invalid values in the `[X-Fleet]` section of a template. The cluster stores such a template, and
 //! refuses each of its instances.
+//!
+//! The reason is that [`validate`] skips most values of a template, even those without specifiers.
+//! It checks them only in an instance.
 
 use api_types::v2::FileProblem;
 use model::requirements::{RequirementsError, SECTION, validate};
@@ -23,8 +26,11 @@ pub(super) fn problems(places: &Places<'_>, units: &Units) -> Vec<FileProblem> {
 /// A line that expands equally for the instances 1 and 2 does not depend on the name. Each such
 /// line is validated by itself, as the file of instance 1.
 pub fn template_mistakes(name: &UnitName, file: &UnitFile) -> Vec<String> {
+    if !name.is_template() {
+        return Vec::new();
+    }
     let instance = |id: u8| UnitName::parse(&format!("{}@{id}.{}", name.prefix(), name.suffix()));
-    let (true, Ok(one), Ok(other)) = (name.is_template(), instance(1), instance(2)) else {
+    let (Ok(one), Ok(other)) = (instance(1), instance(2)) else {
         return Vec::new();
     };
     let is_fixed = |line: &&UnitOption| {
@@ -39,14 +45,23 @@ pub fn template_mistakes(name: &UnitName, file: &UnitFile) -> Vec<String> {
         });
         let alone = UnitFile::from_options(ports.chain([line]).cloned().collect()).ok()?;
         let error = validate(&one, &alone).err()?;
-        let is_of_line = matches!(&error, RequirementsError::Value { option, .. } | RequirementsError::Expression { option, .. } if *option == line.name);
-        // The whole template has passed validation. If this line alone fails as a template too, it
-        // only lacks the other lines.
-        (is_of_line && validate(name, &alone).is_ok())
+        // The whole template has passed validation. So if this line alone fails as a template, the
+        // cause is a line that was left out.
+        let needs_other_lines = validate(name, &alone).is_err();
+        (is_about_value_of(&error, line) && !needs_other_lines)
             .then(|| format!("{error}; the cluster refuses instances with this value"))
     };
     file.section(SECTION)
         .filter(is_fixed)
         .filter_map(mistake)
         .collect()
+}
+
+fn is_about_value_of(error: &RequirementsError, line: &UnitOption) -> bool {
+    match error {
+        RequirementsError::Value { option, .. } | RequirementsError::Expression { option, .. } => {
+            *option == line.name
+        }
+        _ => false,
+    }
 }

@@ -57,6 +57,8 @@ fn is_listed(url: &Uri, list: &str) -> bool {
         })
 }
 
+/// Whether `network`, such as `10.0.0.0/8` or `10.0.0.1`, contains the address. `None` for a range
+/// that is malformed or of the other IP version.
 fn is_in_network(address: IpAddr, network: &str) -> Option<bool> {
     let Some((base, length)) = network.split_once('/') else {
         return Some(network.parse() == Ok(address));

@@ -52,6 +52,7 @@ pub fn drain_outcome(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<Mo
     if status.rescheduling || drained.contains(status.machine_id.as_str()) {
         return None;
     }
+    // the ID is empty while the unit has no machine
     let outcome = match status.machine_id.as_str() {
         "" if status.skipped => Ok(Success::of(status)),
         "" if status.pending_reason.is_empty() || status.failed_attempts.is_empty() => return None,

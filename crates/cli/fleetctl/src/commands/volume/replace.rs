@@ -14,6 +14,9 @@ use crate::volumes;
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The machines on which a service is active or has failed, each with the time since when.
+type Starts = BTreeSet<(String, u64)>;
+
 /// Sends a request, and waits until the unit has started or failed, because the next command of a
 /// script needs it. If the request `restarts` the unit, only a new start ends the wait.
 pub(super) async fn replace_data(
@@ -23,21 +26,22 @@ pub(super) async fn replace_data(
     machine: &str,
     restarts: bool,
 ) -> anyhow::Result<String> {
-    let before = starts(client, unit)
-        .await
-        .map(|starts| if restarts { starts } else { BTreeSet::new() });
+    let before = starts(client, unit).await;
     let result = volumes::request(client, action, machine).await?;
-    let has_no_new_start = |now: BTreeSet<(String, u64)>| {
-        before
-            .as_ref()
-            .is_some_and(|earlier| earlier.is_superset(&now))
+    let Some(before) = before else {
+        return Ok(result);
     };
-    let restarted = async {
-        while starts(client, unit).await.is_some_and(has_no_new_start) {
+    let ignored = if restarts { before } else { Starts::new() };
+    let started = async {
+        while let Some(current) = starts(client, unit).await {
+            let has_started = current.iter().any(|start| !ignored.contains(start));
+            if has_started {
+                break;
+            }
             sleep(POLL_INTERVAL).await;
         }
     };
-    if timeout(START_TIMEOUT, restarted).await.is_err() {
+    if timeout(START_TIMEOUT, started).await.is_err() {
         output::eprint(&format!(
             "Unit {unit} has not started yet; see \"fleetctl why {unit}\""
         ));
@@ -45,8 +49,9 @@ pub(super) async fn replace_data(
     Ok(result)
 }
 
-/// Where and since when a service is active or has failed. `None` if no start is to be expected.
-async fn starts(client: &Client, unit: &str) -> Option<BTreeSet<(String, u64)>> {
+/// Reads the starts of a unit. `None` if there is nothing to wait for: the unit is missing, is not
+/// launched or is a job, or the request has failed.
+async fn starts(client: &Client, unit: &str) -> Option<Starts> {
     let status = client.explain(unit).await.ok()??.status;
     let settled = status
         .states

@@ -86,6 +86,7 @@ impl Volumes {
     /// that write may have succeeded although the watch does not show it yet.
     pub(crate) fn has_no_successor(&self, name: &VolumeName, record: &VolumeRecord) -> bool {
         let readmitted_at = self.readmitted_at.lock().get(name).copied();
-        record.have_all_departed() && readmitted_at < Some(record.revision)
+        record.have_all_departed()
+            && readmitted_at.is_none_or(|revision| record.revision > revision)
     }
 }

@@ -59,7 +59,8 @@ fn closed_front(cluster: &Cluster, probe: &FrontProbe<'_>, now: Duration) -> Opt
     let failures = Option::<Vec<_>>::from_iter(results).filter(|all| !all.is_empty())?;
     let (front, address) = (machine(probe.machine), probe.address);
     let clients = listed(probe.clients.iter().map(|id| machine(id)));
-    let (severity, state) = if failures.iter().any(|failure| failure.true_until > 0) {
+    let has_worked_before = failures.iter().any(|failure| failure.true_until > 0);
+    let (severity, state) = if has_worked_before {
         (Severity::Fault, "no longer gets")
     } else {
         (Severity::Unknown, "may not get")

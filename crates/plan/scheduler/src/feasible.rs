@@ -384,7 +384,7 @@ fn check_podman(requirements: &Requirements, member: Option<&Member>) -> Result<
         Some((_, member)) if !member.protocols.include(protocol::QUADLETS) => {
             Err(Refusal::UnsupportedOption(QUADLET))
         }
-        Some((required, member)) if member.podman < Some(required) => {
+        Some((required, member)) if member.podman.is_none_or(|version| version < required) => {
             Err(Refusal::NoPodman(required, member.podman))
         }
         _ => Ok(()),

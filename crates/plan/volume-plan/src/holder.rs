@@ -231,7 +231,6 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     if next != *record {
         return Some(Step::Write(next));
     }
-    size.and(situation.growth)
-        .filter(|wanted| Some(*wanted) > size)
-        .map(Step::Grow)
+    let (present, wanted) = (size?, situation.growth?);
+    (wanted > present).then_some(Step::Grow(wanted))
 }

@@ -84,7 +84,7 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
         .context("it has no replica")?;
     let (mut output, mut input) = (connect::accept()?, io::stdin().lock());
     let theirs: Vec<Snapshot> = read_line(&mut input)?;
-    if theirs.last() < Some(&newest) {
+    if theirs.last().is_none_or(|last| *last < newest) {
         let parent = common_parent(&pool, &theirs, newest)?;
         send_snapshot(
             &pool,

@@ -43,6 +43,9 @@ impl Cluster {
 
     /// Whether a unit has disproved a need: it has started on a machine that lacked it. A drop-in of the
     /// machine may replace its command, for example.
+    ///
+    /// Only the present version counts, and only if it has become ready or finished after the
+    /// subject went missing. A start at 9:00 proves nothing about a program deleted at 10:00.
     fn has_started_without(&self, unit: &UnitName, subject: &Subject) -> bool {
         let hash = self.units.get(unit).map(|unit| unit.hash);
         self.unit_states
@@ -51,8 +54,10 @@ impl Cluster {
             .flatten()
             .any(|(id, state)| {
                 let found = self.condition(id, subject).filter(|found| found.is_false());
-                Some(state.hash) == hash
-                    && found.is_some_and(|found| state.worked_at() > Some(found.true_until))
+                // `true_until` is 0 if the machine has never found the subject
+                let missing_since = found.map(|found| found.true_until);
+                let times = state.worked_at().zip(missing_since);
+                Some(state.hash) == hash && times.is_some_and(|(worked, missing)| worked > missing)
             })
     }
 

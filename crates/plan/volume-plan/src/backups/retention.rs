@@ -34,9 +34,12 @@ pub fn expired<'a>(
     }
     let is_ancestor = |backup: &&Backup| {
         let (position, history) = (&backup.position, &record.history);
-        backup.is_own(record)
-            && (position.series.is_empty() || history.series.last() == Some(&position.series))
-            && history.diverged_at < Some(position.number)
+        // a backup by fleetd 1.3.0 has no series
+        let is_in_current_series =
+            position.series.is_empty() || history.series.last() == Some(&position.series);
+        // after a restore of backup 3 of 5, `diverged_at` is 5, and only 6 and later may expire
+        let is_after_divergence = history.diverged_at.is_none_or(|at| position.number > at);
+        backup.is_own(record) && is_in_current_series && is_after_divergence
     };
     let mut ancestors = Vec::from_iter(present.iter().filter(is_ancestor));
     ancestors.sort_by_key(|backup| Reverse(backup.order()));

@@ -81,19 +81,24 @@ impl Client {
         if let Some(login) = basic_login(request.uri()) {
             request.headers_mut().insert(AUTHORIZATION, login);
         }
-        let through_proxy = match self.uses_proxies.then(|| proxy::for_url(request.uri())) {
-            None | Some(Ok(None)) => return self.exchange(None, request).await,
-            Some(Ok(proxy)) => self.exchange(proxy, request.clone()).await,
-            Some(Err(error)) => Err(error),
-        };
-        // without TLS, the proxy answers in the server's place
-        let is_plain = request.uri().scheme_str() == Some("http");
-        match &through_proxy {
-            Ok(response) if !is_plain || !PROXY_FAILURES.contains(&response.status().as_u16()) => {
-                through_proxy
-            }
-            _ => self.exchange(None, request).await.or(through_proxy),
+        if !self.uses_proxies {
+            return self.exchange(None, request).await;
         }
+        let through_proxy = match proxy::for_url(request.uri()) {
+            Ok(None) => return self.exchange(None, request).await,
+            Ok(Some(proxy)) => self.exchange(Some(proxy), request.clone()).await,
+            Err(invalid_variable) => Err(invalid_variable),
+        };
+        // without TLS, a proxy reports its failure as a response in the server's place
+        let is_plain = request.uri().scheme_str() == Some("http");
+        let has_proxy_failed = match &through_proxy {
+            Ok(response) => is_plain && PROXY_FAILURES.contains(&response.status().as_u16()),
+            Err(_) => true,
+        };
+        if has_proxy_failed && let Ok(response) = self.exchange(None, request).await {
+            return Ok(response);
+        }
+        through_proxy
     }
 
     async fn exchange(

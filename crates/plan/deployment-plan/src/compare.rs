@@ -55,11 +55,12 @@ pub(crate) fn skipped_units(
     content: &Content,
 ) -> Vec<UnitName> {
     let is_skipped = |unit: &&Unit| {
+        let is_global_job = unit
+            .requirements
+            .iter()
+            .any(|requirements| requirements.global && requirements.is_job);
         unit.desired == DesiredState::Launched
-            && unit
-                .requirements
-                .iter()
-                .all(|requirements| !(requirements.global && requirements.is_job))
+            && !is_global_job
             && states(cluster, unit).any(|state| state.activity() == Activity::Skipped)
     };
     let unchanged = content.units.iter().filter(|unit| {

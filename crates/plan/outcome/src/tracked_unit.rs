@@ -297,12 +297,13 @@ impl TrackedUnit {
             && self.time_in_phase() < EXPLANATION_LIMIT
     }
 
-    /// Whether the machine reports that the start job has ended, and did not report the same before
-    /// the request.
+    /// Whether the machine reports that the start job has ended. A report from before the request
+    /// counts only if the request changes nothing.
     fn start_job_ended(&self) -> bool {
         current_state(&self.status).is_some_and(|state| {
             let ended = state.current_state == DesiredState::Launched && !state.starting;
-            ended && (!self.is_change || !self.states_before.contains(state))
+            let is_outdated = self.is_change && self.states_before.contains(state);
+            ended && !is_outdated
         })
     }
 

@@ -94,7 +94,9 @@ impl Keeper {
             let may_keep_running = |writer: &OtherWriter| writer.may_keep_running(closing);
             let has_survivors = writers.iter().any(may_keep_running);
             // a move closes the directory twice; report the surviving writers only the first time
-            writers.retain(|writer| !(self.has_surviving_writers && may_keep_running(writer)));
+            if self.has_surviving_writers {
+                writers.retain(|writer| !may_keep_running(writer));
+            }
             self.has_surviving_writers |= has_survivors;
             volumes.record_other_writers(name, &writers, closing).await;
         }

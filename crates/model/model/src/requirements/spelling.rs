@@ -61,8 +61,9 @@ fn unquoted(value: &str) -> Option<String> {
 fn unquoted_probe(value: &str) -> Option<&str> {
     let quote = value.chars().next().filter(|c| QUOTES.contains(c))?;
     let inner = value[1..].strip_suffix(quote)?.trim();
-    let is_program =
-        inner.starts_with(['/', '%']) || !(inner.is_empty() || inner.contains([' ', ':']));
+    let is_path = inner.starts_with(['/', '%']);
+    let is_bare_name = !inner.is_empty() && !inner.contains([' ', ':']);
+    let is_program = is_path || is_bare_name;
     (!is_program && !inner.contains(quote)).then_some(inner)
 }
 

@@ -30,8 +30,10 @@ impl Stamp {
     pub(crate) fn of(file: &UnitFile) -> Option<Stamp> {
         let triggers = triggers(file);
         let has = |options: &[&str]| triggers.iter().any(|it| options.contains(it));
-        // the first run of the interval makes up for a missed calendar event, too
-        let is_needed = has(&[CALENDAR]) && !(has(&AFTER_BOOT) && has(&INTERVALS));
+        // A stamp would keep such an interval from beginning. Its first run also makes up for a
+        // missed calendar event.
+        let has_interval_from_boot = has(&AFTER_BOOT) && has(&INTERVALS);
+        let is_needed = has(&[CALENDAR]) && !has_interval_from_boot;
         let stamp = if is_needed {
             Stamp::Needed
         } else {

@@ -38,16 +38,18 @@ impl Step<'_> {
                 state,
                 ..
             } = self.rollout.targets[&id];
+            // an activated target is started by another unit, such as its socket
+            let may_run = || {
+                has_machine(self.cluster, &id)
+                    && (is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
+            };
             if current == from {
                 // nothing to undo; a target that never had its turn does not count as rolled back
                 if state != Progress::Waiting {
                     self.set_state(&id, Progress::RolledBack);
                 }
-            } else if !(is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
-                || !has_machine(self.cluster, &id)
-            {
-                // The target has no machine, or is neither launched nor started by another unit,
-                // such as its socket. There is no restart to wait for.
+            } else if !may_run() {
+                // there is no restart to wait for
                 self.set_version(&id, from, Progress::RolledBack);
             } else if state == Progress::InProgress || restoring < self.max_updates() {
                 if admit(observer, &self.rollout, &id) {

@@ -54,9 +54,10 @@ impl Directories {
                 // the name and the link of `NAME[:LINK[:FLAGS]]`
                 let paths = word.split(':').take(2);
                 for name in paths.filter_map(|path| path.split('/').next()) {
+                    let lacks_instance_name = unit.is_template() && name.contains("%i");
                     for root in roots {
                         add(root, name);
-                        if !unit.is_template() || !name.contains("%i") {
+                        if !lacks_instance_name {
                             add(root, &expand_specifiers(name, unit));
                         }
                     }

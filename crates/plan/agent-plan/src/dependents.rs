@@ -114,7 +114,8 @@ fn is_back(
         Some(ActiveState::Inactive) => unit.is_some_and(Unit::has_finished),
         // a unit that is only part of another one (`PartOf=`) does not need it
         Some(ActiveState::Failed) => {
-            // `starts` does not cover `Requisite=`, so take a failed start as a sign of that option
+            // `spec.starts` has the units that systemd starts with the dependent. It does not cover
+            // `Requisite=`, so take a failed start (`launch.problem`) as a sign of that option.
             let needs_it = dependent.launch.problem.is_some()
                 || dependent
                     .spec()

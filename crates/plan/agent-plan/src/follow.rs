@@ -195,8 +195,10 @@ fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)
     }
     unit.goal.gets_other_data = false;
     let is_service = unit.spec().is_some_and(|spec| !spec.requirements.is_job);
-    let has_failed = unit.phase.is_launched() && !unit.may_be_up() && unit.launch.ending.is_none();
-    let starts = is_service && has_failed && unit.goal.intent.is_run();
+    let has_gone_down = unit.phase.is_launched() && !unit.may_be_up();
+    // an `Ending` is a reason other than a failure, such as a clean exit or `systemctl stop`
+    let counts_as_failed = has_gone_down && unit.launch.ending.is_none();
+    let starts = is_service && counts_as_failed && unit.goal.intent.is_run();
     if starts {
         unit.restart_backoff = RestartBackoff::default();
         unit.start_again(now);
@@ -235,8 +237,10 @@ fn follow_order(
     if unit.file.version().is_none() {
         return is_new;
     }
-    if intent.hash().is_some() && basis.is_schedule() {
-        unit.orders.adopt();
+    let has_assignment = intent.hash().is_some() && basis.is_schedule();
+    if has_assignment {
+        // a unit that is new on this machine skips the order that it arrives with
+        unit.orders.begin_tracking();
     }
     if let Some(order) = unit.orders.open() {
         if is_new {
@@ -314,7 +318,8 @@ fn follow_health(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) ->
     if unit.health.take_unnoted() {
         note(Note::Health);
     }
-    // restart an unhealthy unit only if it needs no other step
+    // Restart an unhealthy unit only if it needs no other step. `is_triggered` affects which step
+    // that is, but not whether there is one.
     let is_triggered = false;
     let may_restart = need(unit, is_triggered).is_none() && !unit.phase.is_stopping();
     unit.health.follow(may_restart, now)

@@ -15,7 +15,7 @@ use crate::unit::Unit;
 
 /// Returns the services whose readiness would give a unit another start.
 pub(crate) fn awaited(unit: &Unit, basis: Basis, now: Duration) -> impl Iterator<Item = &UnitName> {
-    // count only this agent's starts, because the time of a start by an earlier agent is unknown
+    // count only this agent's starts: the time of an earlier agent's start is unknown (zero)
     let is_own_start = unit.launch.at.is_some_and(|at| !at.unix.is_zero());
     let has_failed_early = is_own_start && unit.launch.is_recent(now) && unit.has_failed();
     let may_start = basis == Basis::Confirmed && unit.goal.intent.is_run();

@@ -83,11 +83,9 @@ pub async fn run(
 ) -> Result<(), Infallible> {
     let (machine, vault) = (cluster.machine.clone(), Vault(cluster.records.clone()));
     let follower = Follower::new(machine.clone(), registry.clone(), vault.clone());
-    let (view, confirmed, duty) = (
-        &follower.view,
-        &follower.confirmed,
-        watch::Sender::default(),
-    );
+    let (view, confirmed) = (&follower.view, &follower.confirmed);
+    // what the router asks of the server
+    let duty = watch::Sender::default();
     let router = router::Router::new(&cluster, &registry, &*local, names.as_ref());
     tokio::select! {
         () = follower.run() => Ok(()),

@@ -28,7 +28,7 @@ pub(crate) struct Launch {
     /// How many of these restarts came before a reload, or a version that needed no restart.
     pub(crate) earlier_restarts: u32,
     pub(crate) activation: Activation,
-    /// How the run ended; none while the unit is up, and if that is not known.
+    /// How the run ended; none while the unit is up, after a failure, and if that is not known.
     pub(crate) ending: Option<Ending>,
     /// The dependency through which a stop by fleetd is taking this unit down.
     pub(crate) stops_with: Option<UnitName>,

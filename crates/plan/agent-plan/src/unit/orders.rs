@@ -28,7 +28,7 @@ impl Orders {
 
     /// Begins to track orders. Without a note, the latest order counts as carried out: a unit that
     /// moves here after order 3 obeys only order 4 and later. Further calls change nothing.
-    pub(crate) fn adopt(&mut self) {
+    pub(crate) fn begin_tracking(&mut self) {
         self.handled = Some(self.result());
     }
 

@@ -74,6 +74,7 @@ impl NetworkMember {
                         && self.lost_network(list).is_none()
                 })
                 .await;
+            // a peer that is already recorded as behind NAT stays so
             let behind_nat = false;
             match records
                 .add_peer(&self.registry, machine, &key, behind_nat)

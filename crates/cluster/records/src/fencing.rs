@@ -31,7 +31,8 @@ pub struct FenceLock {
 }
 
 impl FenceLock {
-    /// Renews the lock. Returns when renewals fail, some time before the lock can expire.
+    /// Renews the lock. Returns when its lease is gone, or after 3/4 of the lease's time without a
+    /// renewal. The last quarter lets the caller stop before the lock can expire.
     pub async fn hold(&self) {
         let deadline = || *self.renewed.borrow() + self.ttl * 3 / 4;
         let overdue = async {

@@ -62,8 +62,8 @@ impl Membership {
     }
 
     /// Returns for how long after a renewal no other machine with the same id can take the
-    /// registration over. It may do so when less than a third of the lease remains; the difference
-    /// allows for clocks that run at different speeds.
+    /// registration over. A takeover is possible after 2/3 of the lease's time. This returns only
+    /// 3/5, to allow for clocks that run at different speeds: 3.6 s instead of 4 s of a 6 s lease.
     pub fn exclusive_for(&self) -> Duration {
         self.ttl * 3 / 5
     }

@@ -158,6 +158,8 @@ impl MembershipKeeper {
     /// Publishes that this machine cannot join, for `fleetctl list-machines`. The record expires
     /// some time after the next attempt.
     async fn publish_duplicate(&self, registration: &Registration) {
+        // cover the pause and the next attempt, which may observe the other machine's lease for
+        // twice its time; the third `ttl` is a margin
         let ttl = registration.ttl * 3 + MAX_JOIN_DELAY;
         let published = self.registry.report_duplicate(&registration.machine, ttl);
         if let Err(error) = published.await {

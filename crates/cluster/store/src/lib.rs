@@ -76,7 +76,9 @@ pub use log::MemoryLog;
 pub use options::{ClusterOptions, KnownMembers, Place};
 pub use peers::{Connect, Connection};
 pub use random::sample;
-pub use recovery::{check_backup, copy_records, last_set_aside, recover, restore, set_aside};
+pub use recovery::{
+    beside, check_backup, copy_records, last_set_aside, recover, restore, set_aside,
+};
 pub use serve::Service;
 pub use status::{ClusterStatus, MemberStatus, Role};
 

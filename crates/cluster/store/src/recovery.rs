@@ -175,7 +175,10 @@ pub fn set_aside(dir: &Path) -> Result<Option<PathBuf>, Error> {
     numbers.push(next);
     let surplus = numbers.len().saturating_sub(MAX_KEPT);
     for number in &numbers[..surplus] {
-        std::fs::remove_dir_all(kept(*number)).map_err(failed)?;
+        // a failure must not keep the caller from putting the next store in place
+        if let Err(error) = std::fs::remove_dir_all(kept(*number)) {
+            tracing::warn!(dir = %kept(*number).display(), %error, "cannot remove an old store");
+        }
     }
     Ok(Some(kept(next)))
 }
@@ -187,7 +190,15 @@ pub fn last_set_aside(dir: &Path) -> Option<PathBuf> {
 }
 
 fn kept(dir: &Path, number: u64) -> PathBuf {
-    PathBuf::from(format!("{}.old-{number}", dir.display()))
+    beside(dir, &format!(".old-{number}"))
+}
+
+/// The path beside a store's directory that has its whole name and `suffix`: `/data/fleet.db/` and
+/// `.new` give `/data/fleet.db.new`.
+pub fn beside(dir: &Path, suffix: &str) -> PathBuf {
+    let mut name = dir.file_name().unwrap_or_default().to_owned();
+    name.push(suffix);
+    dir.with_file_name(name)
 }
 
 /// The numbers of the stores that were set aside, in ascending order.
@@ -248,7 +259,7 @@ fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
         physical: false,
     }));
     state.replay(&incarnation::begin());
-    let new_dir = dir.with_extension("new");
+    let new_dir = beside(dir, ".new");
     if new_dir.exists() {
         // left by an interrupted attempt
         std::fs::remove_dir_all(&new_dir).map_err(|source| Error::Directory {
@@ -272,5 +283,29 @@ fn new_cluster(state: &State) -> NewFile<'_> {
         identity,
         log: InitialState::genesis(identity.member_id),
         state,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn a_store_is_replaced_whatever_its_directory_is_called() {
+        for name in ["store", "store/", "store.new"] {
+            let parent = tempfile::tempdir().unwrap();
+            let dir = parent.path().join(name);
+            std::fs::create_dir(&dir).unwrap();
+            std::fs::write(dir.join("data"), "").unwrap();
+            // these cannot be removed as directories
+            for number in 1..=MAX_KEPT as u64 {
+                std::fs::write(kept(&dir, number), "").unwrap();
+            }
+            let previous = replace(&dir, State::default()).unwrap().unwrap();
+            assert!(previous.join("data").exists(), "{name}");
+            assert!(DiskLog::open(&dir).unwrap().is_some(), "{name}");
+        }
     }
 }

@@ -59,7 +59,7 @@ impl Target {
         Target {
             directory: directory(&config.store_dir),
             recipients: config.backup_recipients.clone(),
-            plaintext: config.store_dir.with_extension("unencrypted"),
+            plaintext: store::beside(&config.store_dir, ".unencrypted"),
         }
     }
 

@@ -106,7 +106,7 @@ impl StoreControl for Control {
     fn backup(&self) -> BoxFuture<'_, anyhow::Result<Body>> {
         Box::pin(async move {
             let _exclusive = self.backup_file.lock().await;
-            let path = self.dir.with_extension("backup");
+            let path = store::beside(&self.dir, ".backup");
             self.store.backup(&path).await?;
             let file = File::open(&path).await?;
             // the file stays readable until it is closed

@@ -55,11 +55,13 @@ pub(crate) fn check(node: &mut Node) -> Vec<Problem> {
 fn check_entry(key: &str, node: &mut Node) -> Vec<Problem> {
     let expected = |node: &Node, what: &str| node.problem(format!("{key} must be {what}"));
     let is_nested = |value: &&Node| matches!(value.value, Value::List(_) | Value::Map(_));
-    if let ("services", Value::Map(services)) = (key, &mut node.value) {
-        // a service may be called `init` or `args`
-        return services
+    if let ("services" | "volumes" | "networks" | "secrets" | "configs", Value::Map(named)) =
+        (key, &mut node.value)
+    {
+        // a service or a volume may be called `init` or `args`
+        return named
             .iter_mut()
-            .flat_map(|(_, service)| check(service))
+            .flat_map(|(_, definition)| check(definition))
             .collect();
     }
     match &node.value {
@@ -106,6 +108,13 @@ pub(crate) fn resolved(node: &Node) -> Option<String> {
 
 fn integer(text: &str) -> Option<i64> {
     let digits = (!text.starts_with('_')).then(|| text.replace('_', ""))?;
+    // `from_str_radix` would take the range `0-3` for the octal number -3
+    if digits
+        .rfind(['-', '+'])
+        .is_some_and(|position| position > 0)
+    {
+        return None;
+    }
     let prefixes = [("0x", 16), ("0o", 8), ("0b", 2), ("0", 8), ("", 10)];
     prefixes
         .iter()
@@ -130,5 +139,14 @@ impl Converter<'_> {
             );
         }
         Some(format!("0{number:o}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_range_is_no_number() {
+        let numbers = ["0-3", "0x+1", "-3", "010"].map(super::integer);
+        assert_eq!(numbers, [None, None, Some(-3), Some(8)]);
     }
 }

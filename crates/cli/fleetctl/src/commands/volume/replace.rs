@@ -28,17 +28,17 @@ pub(super) async fn replace_data(
 ) -> anyhow::Result<String> {
     let before = starts(client, unit).await;
     let result = volumes::request(client, action, machine).await?;
-    let Some(before) = before else {
+    let Ok(Some(before)) = before else {
         return Ok(result);
     };
     let ignored = if restarts { before } else { Starts::new() };
     let started = async {
-        while let Some(current) = starts(client, unit).await {
-            let has_started = current.iter().any(|start| !ignored.contains(start));
-            if has_started {
-                break;
+        loop {
+            match starts(client, unit).await {
+                Ok(None) => break,
+                Ok(Some(current)) if !current.is_subset(&ignored) => break,
+                Ok(Some(_)) | Err(_) => sleep(POLL_INTERVAL).await,
             }
-            sleep(POLL_INTERVAL).await;
         }
     };
     if timeout(START_TIMEOUT, started).await.is_err() {
@@ -50,17 +50,20 @@ pub(super) async fn replace_data(
 }
 
 /// Reads the starts of a unit. `None` if there is nothing to wait for: the unit is missing, is not
-/// launched or is a job, or the request has failed.
-async fn starts(client: &Client, unit: &str) -> Option<Starts> {
-    let status = client.explain(unit).await.ok()??.status;
+/// launched or is a job.
+async fn starts(client: &Client, unit: &str) -> anyhow::Result<Option<Starts>> {
+    let Some(explanation) = client.explain(unit).await? else {
+        return Ok(None);
+    };
+    let status = explanation.status;
     let settled = status
         .states
         .iter()
         .filter(|state| ["active", "failed"].contains(&&*state.active));
     let is_launched = status.desired_state == DesiredState::Launched && !status.job;
-    is_launched.then(|| {
+    Ok(is_launched.then(|| {
         settled
             .map(|state| (state.machine_id.clone(), state.since))
             .collect()
-    })
+    }))
 }

@@ -140,11 +140,11 @@ pub(super) async fn enable(client: &Client, request: &NetworkRequest) -> anyhow:
     };
     let status = wait(client, has_result).await?;
     let Some(network) = status.network.filter(|network| network.active) else {
-        disable(client).await?;
-        bail!(
-            "Unable to enable the network; names and ports are unchanged\n{}",
-            problems(&status).join("\n")
-        );
+        let problems = problems(&status).join("\n");
+        if let Err(error) = disable(client).await {
+            bail!("Unable to enable the network\n{problems}\n{error:#}");
+        }
+        bail!("Unable to enable the network; names and ports are unchanged\n{problems}");
     };
     for problem in problems(&status) {
         warnings::warn(&WarningKind::ClusterProblem.says(problem));
@@ -194,10 +194,13 @@ async fn wait(
             output::set_status_line("");
             return Ok(status);
         }
-        output::set_status_line(&format!(
-            "Waiting for {changing} of {} machines",
-            status.machines.len()
-        ));
+        output::set_status_line(&match changing {
+            0 => "Waiting for the machines to reach each other".to_owned(),
+            _ => format!(
+                "Waiting for {changing} of {} machines",
+                status.machines.len()
+            ),
+        });
         sleep(POLL_INTERVAL).await;
     }
 }

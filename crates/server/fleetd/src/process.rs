@@ -75,6 +75,12 @@ struct Connection {
 impl Process {
     /// Runs the daemon until a signal or a shutdown of the machine stops it.
     ///
+    /// | cause of the stop | the units |
+    /// |---|---|
+    /// | `systemctl restart`, a failed store, a changed machine-id | keep running |
+    /// | `systemctl stop`, the discovery that this machine is a clone | stop |
+    /// | a shutdown of the machine | stop; running jobs may end first |
+    ///
     /// # Errors
     /// The machine-id, the directories, systemd, the sockets or the embedded store cannot be used.
     pub async fn run(self, loaded: LoadedConfig) -> anyhow::Result<()> {
@@ -87,6 +93,8 @@ impl Process {
         // the start of the store or the first membership may have to wait for other machines
         let _ready = AbortOnDropHandle::new(tokio::spawn(notify::ready_after_timeout()));
         let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
+
+        // 1. Identify the machine, and open its sockets. A known clone goes no further.
         let mut network = NetworkChanges::start(self.paths.machine_facts())
             .context("following the interfaces")?;
         let mut machine = self
@@ -111,10 +119,14 @@ impl Process {
                 return kept_out::run(member, &machine_id, &original, &listeners, &mut signals)
                     .await;
             }
+            // other members answer the applications' gateway requests until this one can
             let others = RemoteMembers::load(identity, &machine_id);
             member.port.relay_gateway(others.unwrap_or_default());
         }
+
+        // 2. Connect to the records.
         if let Some(member) = member.as_ref().filter(|it| it.identity.get().is_new_member) {
+            // the machine has just joined, so its records belong to an earlier cluster
             EmbeddedStore::discard_records(&config.store_dir)?;
             MachineIdentity::remove_new_member_mark(&member.directory)?;
         }
@@ -139,10 +151,13 @@ impl Process {
             _mesh,
         } = tokio::select! {
             connected = connection => connected?,
+            // tells API clients meanwhile if the store is missing; ends only with an error
             failed = missing_copy::explain(&config.store_dir, &listeners), if embedded_store => match failed? {},
             () = found_original(member.as_ref()), if embedded_store => return Ok(()),
         };
-        // the DNS tasks outlive the daemon, because services resolve names until they have stopped
+
+        // 3. Start the daemon. The DNS tasks outlive it, because services resolve names until they
+        // have stopped.
         let dns_tasks = TaskGroup::default();
         let (daemon, systemd) = self
             .start_daemon(
@@ -154,6 +169,7 @@ impl Process {
                 listeners,
             )
             .await?;
+        // the service that renews the lease during a restart must run before fleetd ends
         let restart =
             self.prepare_restart(&daemon, &config, &machine, store.is_some(), early_renewal);
         let mut servers = Servers {
@@ -162,6 +178,8 @@ impl Process {
             restart,
         };
         liveness.send_replace(Some(daemon.liveness_check()));
+
+        // 4. Run until there is a cause to stop.
         tokio::select! {
             () = self.handle_changes(&mut signals, &mut network, &mut config, machine, &daemon, servers.member.as_ref()) => {
                 notify::stopping();
@@ -464,7 +482,8 @@ async fn ready_if_left_out(identity: Arc<CurrentIdentity>) {
     notify::ready();
 }
 
-/// Waits until a member has told this machine that it is a copy. fleetd must restart then, to stay out.
+/// Waits until a member has told this machine that it is a clone. fleetd must restart then, to
+/// stay out.
 async fn found_original(member: Option<&ThisMember>) {
     match member {
         Some(member) => member.connector.instances().found_original().await,

@@ -105,6 +105,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         usage::add(client, &mut rows).await?;
     }
     if is_json {
+        // with `--usage`, the JSON has only the usage; the statuses were handled above
         output::print_json(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))?;
         return Ok(ExitCode::SUCCESS);
     }

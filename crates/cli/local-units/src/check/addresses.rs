@@ -39,16 +39,18 @@ pub(super) async fn problems(
         .iter()
         .filter(|(_, needs)| !needs.addresses.is_empty())
     {
-        let place = |ip: IpAddr, message| {
+        let warning_at = |ip: IpAddr, message| {
             let mut addresses = unit.addresses.iter().filter(|address| address.ip() == ip);
             let value = addresses.next().map(ToString::to_string);
             let option = format!("Address={}", value.unwrap_or_default());
             places.warning(name, message, named_in(&option))
         };
+        // collect each address with its file and line, for the request to the cluster below
         for ip in unit.addresses.iter().map(|address| address.ip()) {
-            let FileProblem { path, line, .. } = place(ip, String::new());
+            let FileProblem { path, line, .. } = warning_at(ip, String::new());
             request.addresses.push(CheckedAddress { ip, path, line });
         }
+        // compare a launched unit with the launched units before it
         if desired[name].state != DesiredState::Launched {
             continue;
         }
@@ -59,7 +61,7 @@ pub(super) async fn problems(
         };
         // Only a warning: two units may share an address if they are tied to one machine, and a
         // unit outside of these files may tie them.
-        problems.insert(place(conflict.ip(), conflict.to_string()));
+        problems.insert(warning_at(conflict.ip(), conflict.to_string()));
     }
     // ask the cluster about its machines' addresses; if it is down, systemd's check reports that
     if !request.addresses.is_empty()

@@ -282,6 +282,7 @@ impl<'a> Planning<'a> {
                     .filter(is_running)
                     .cloned()
                     .collect();
+                // save the cordon and the placements, which are restored after the boot
                 turn.cordon = cluster.cordons.get(machine).cloned();
                 remember(&mut self.edit, cluster, machine, now);
                 let units_at_a_time = 1;

@@ -116,6 +116,7 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
         backup: id,
         from: from.unwrap_or_default(),
     };
+    // if the connection is lost, this list tells the new restore from the earlier ones
     let earlier = restores(client, unit).await;
     let restarts = true;
     let replaced = super::replace::replace_data(client, unit, action, &machine, restarts).await;

@@ -44,7 +44,10 @@ pub(crate) struct Links {
     /// By voter and member.
     working: BTreeMap<(u64, u64), Period>,
     rounds: u64,
+    /// When this member last chose a better leader.
     handed_over: Option<Instant>,
+    /// No handover happens before this time. It is set only when the member leads again, so a
+    /// failed handover can be repeated sooner.
     stays_until: Option<Instant>,
 }
 

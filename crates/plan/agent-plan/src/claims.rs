@@ -31,8 +31,9 @@ pub(crate) struct Claims {
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) claim: Claim,
+    /// The unit's assignment at the latest attempt. A change of it or of `claim` ends the pause.
     pub(crate) assignment: Option<Assignment>,
-    /// None while an attempt is in progress.
+    /// The end of the pause before the next attempt; none while an attempt is in progress.
     pub(crate) retry_at: Option<Duration>,
     pub(crate) failure: Option<Failure>,
     failures: u32,

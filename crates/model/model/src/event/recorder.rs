@@ -29,9 +29,10 @@ pub struct UnitEventRecorder {
     finished_earlier: BTreeSet<UnitName>,
 }
 
-/// The state of a unit when its last event was derived.
+/// The previous state of a unit. An event follows from the difference to the next state.
 #[derive(Debug, Default)]
 struct RecordedUnit {
+    /// The last settled phase, which stays while the unit starts or stops.
     phase: Phase,
     launched: bool,
     restarts: u32,

@@ -2,6 +2,10 @@
 //!
 //! Rollouts depend on the first crash after it, even if systemd restarts the unit at once: a new
 //! version that keeps crashing is up most of the time.
+//!
+//! The agent therefore *watches* a unit for crashes after its start. The watch begins again after a
+//! reload, or an update that needs no restart. If systemd has restarted the unit twice before a
+//! reload, only the third restart counts as a crash.
 
 use std::time::Duration;
 
@@ -18,14 +22,16 @@ const DEPENDENT_PAUSE: Duration = Duration::from_secs(5);
 /// The latest start of a unit.
 #[derive(Debug, Default)]
 pub(crate) struct Launch {
-    /// When this agent started the unit, or found it; none while its crashes are of no interest.
+    /// When the watch began; none while the unit is not watched. The Unix time is zero for a unit
+    /// that the agent found when fleetd started.
     pub(crate) at: Option<Time>,
-    /// Why the start failed, although systemd had accepted it.
+    /// Why the start failed, although systemd had accepted it. Cleared when the unit recovers.
     pub(crate) problem: Option<String>,
+    /// The first crash or failed start. Unlike `problem`, it stays when the unit recovers.
     pub(crate) crash: Crash,
-    /// How often systemd has restarted the unit since.
+    /// How often systemd has restarted the unit since its start.
     pub(crate) restarts: u32,
-    /// How many of these restarts came before a reload, or a version that needed no restart.
+    /// The value of `restarts` when the watch began.
     pub(crate) earlier_restarts: u32,
     pub(crate) activation: Activation,
     /// How the run ended; none while the unit is up, after a failure, and if that is not known.
@@ -49,6 +55,9 @@ pub(crate) enum Crash {
 }
 
 /// What is known about the present run of a service that its socket or path unit starts.
+///
+/// fleetd gets no result of such a start, so `activation.rs` infers a crash: a service that was
+/// active at 10:00:00, and is later reported as active since 10:00:05, has ended in between.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Activation {
     /// Crashes are of no interest, or fleetd has started the unit itself.
@@ -81,8 +90,8 @@ impl Launch {
 
     /// Returns the earliest time at which a dependency may cause another start, if this one has failed.
     pub(crate) fn next_try(&self) -> Option<Duration> {
-        let failed_at = self.at.filter(|_| self.problem.is_some())?;
-        Some(failed_at.monotonic + DEPENDENT_PAUSE)
+        let started_at = self.at.filter(|_| self.problem.is_some())?;
+        Some(started_at.monotonic + DEPENDENT_PAUSE)
     }
 
     /// Forgets all crashes so far, and notices the next one.

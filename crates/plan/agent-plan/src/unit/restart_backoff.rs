@@ -23,8 +23,11 @@ pub(crate) struct RestartBackoff {
     failures: u32,
     /// Whether the failure after the latest start was counted.
     counted: bool,
+    /// When the unit first became active after its latest start.
     active_since: Option<Duration>,
+    /// When fleetd starts the failed unit again; none if no restart is planned.
     restart_at: Option<Duration>,
+    /// The message about the failures. Unlike the count, it is cleared once the unit is active.
     problem: Option<String>,
 }
 

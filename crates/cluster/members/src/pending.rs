@@ -1,7 +1,7 @@
 //! Limits the connections of clients that have no valid certificate.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -38,7 +38,7 @@ impl PendingConnections {
                 oldest.cancel();
             }
         }
-        queue.push_back((address, closing.clone()));
+        queue.push_back((sender(address), closing.clone()));
         PendingConnection {
             all: self.clone(),
             closing,
@@ -60,6 +60,14 @@ impl Drop for PendingConnection {
     }
 }
 
+/// The address under which a client is counted. One host may use all addresses of an IPv6 /64.
+fn sender(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
 /// The address that has most connections.
 fn busiest_address(queue: &VecDeque<(IpAddr, Arc<CancellationToken>)>) -> Option<IpAddr> {
     let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
@@ -75,6 +83,15 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+
+    #[test]
+    fn many_addresses_of_one_ipv6_network_displace_only_each_other() {
+        let all = Arc::new(PendingConnections::default());
+        let address = |network, host| IpAddr::from([0x2001, 0xdb8, 0, network, 0, 0, 0, host]);
+        let member = all.add(address(2, 1));
+        let stranger = Vec::from_iter((0..1000).map(|host| all.add(address(1, host))));
+        assert!(stranger[0].closing.is_cancelled() && !member.closing.is_cancelled());
+    }
 
     #[test]
     fn new_connection_closes_the_oldest_one_of_the_busiest_address() {

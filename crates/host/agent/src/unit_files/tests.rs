@@ -103,6 +103,17 @@ fn dangling_link_counts_as_an_unmanaged_file() {
 }
 
 #[test]
+fn only_the_mark_of_an_earlier_release_covers_a_run_that_ended_before_it() {
+    let TestFiles { files, _directory } = test_files();
+    let job = unit("job.service");
+    let ended = std::time::SystemTime::now() - std::time::Duration::from_millis(100);
+    fs::write(files.directories.marks.join(job.as_str()), "").unwrap();
+    assert!(files.marked_at(&job) < ended);
+    files.mark_launched(&job).unwrap();
+    assert!(files.marked_at(&job) > ended);
+}
+
+#[test]
 fn edited_file_is_kept_while_its_unit_is_launched() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration::{Fleet, Lab, Machine};
 
+use crate::eventually::wait_for_text;
 use crate::support::{SLEEP, stderr_of};
 
 /// Builds a package of the programs in the directory that the machines have at `/mnt/shared`.
@@ -177,6 +178,33 @@ fn a_deb_replaces_an_installation_from_source_and_is_upgraded_and_purged() -> Re
     Ok(())
 }
 
+fn a_removal_ends_a_paused_unit_and_a_new_installation_starts_it() -> Result<()> {
+    let mut lab = Lab::unique("package-paused")?;
+    lab.boot(1)?;
+    let m1 = lab.machine("m1")?;
+    build_package(m1, "1.1.0", "deb")?;
+    let install = "dpkg --install --force-depends flotilla_*.deb";
+    manager(m1, install)?;
+    m1.read(["fleetctl", "cluster", "init"])?;
+    let options =
+        "Restart=always\nStateDirectory=db\n[X-Fleet]\nVolumeMode=replicate\nVolumeSize=256M\n";
+    m1.write_file("/root/db.service", format!("{SLEEP}{options}"))?;
+    m1.read(["fleetctl", "start", "/root/db.service"])?;
+    m1.read(["sh", "-c", "echo kept >/var/lib/db/row"])?;
+    m1.read(["fleetctl", "cluster", "network", "enable"])?;
+
+    let printed = manager(m1, "dpkg --remove flotilla")?;
+    ensure!(m1.property("db.service", "MainPID")? == "0", "{printed}");
+    // "apt purge --autoremove" takes ip away before the purge
+    let routes = m1.read(["ip", "route"])?;
+    ensure!(!routes.contains("unreachable"), "{routes}");
+
+    manager(m1, install)?;
+    wait_for_text(&["running"], || m1.property("db.service", "SubState"))?;
+    ensure!(m1.read(["cat", "/var/lib/db/row"])? == "kept");
+    Ok(())
+}
+
 fn an_rpm_is_installed_upgraded_and_removed() -> Result<()> {
     let mut lab = Lab::unique("package-rpm")?;
     lab.boot(1)?;
@@ -238,5 +266,6 @@ mod long {
     crate::support::tests! {
         the_clients_package_never_displaces_the_servers,
         an_rpm_is_installed_upgraded_and_removed,
+        a_removal_ends_a_paused_unit_and_a_new_installation_starts_it,
     }
 }

@@ -32,7 +32,7 @@ const PENDING_LIMIT: Duration = Duration::from_secs(5);
 pub(crate) struct Wait {
     goal: Goal,
     limit: Option<Duration>,
-    /// When the time limit began. It begins anew while the disruption budget delays a unit.
+    /// When the time limit began. It begins again while the disruption budget delays a unit.
     limit_began: Instant,
     /// All units of the command.
     names: BTreeSet<String>,

@@ -35,6 +35,7 @@ mod server;
 mod snapshot;
 mod store_logins;
 mod uninterrupted;
+mod unread_body;
 mod v1;
 mod v2;
 mod web_page;

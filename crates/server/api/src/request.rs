@@ -25,9 +25,6 @@ const MAX_SMALL_BODY_BYTES: usize = 64 * 1024;
 /// connection is closed.
 const MAX_DISCARDED: usize = 4;
 
-/// Maximum time for the body of a request that was refused.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Maximum time between two parts of a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -36,46 +33,25 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(300);
 const BYTES_PER_TIMEOUT: usize = 32 << 20;
 
 /// A body with a `T` that has not been read yet: the handler decides which of its checks come first.
-pub(crate) struct JsonBody<T>(Unread, PhantomData<fn() -> T>);
-
-/// A body that is discarded if a check refuses the request before it is read. Otherwise the
-/// connection would close, and a client that is still sending would not see the error.
-struct Unread(Body);
-
-impl Unread {
-    fn into_body(mut self) -> Body {
-        std::mem::take(&mut self.0)
-    }
-}
-
-impl Drop for Unread {
-    fn drop(&mut self) {
-        if !axum::body::HttpBody::is_end_stream(&self.0)
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            let read = read_frames(MAX_SMALL_BODY_BYTES, std::mem::take(&mut self.0));
-            runtime.spawn(async { drop(timeout(DISCARD_TIMEOUT, read).await) });
-        }
-    }
-}
+pub(crate) struct JsonBody<T>(Body, PhantomData<fn() -> T>);
 
 impl<T, S: Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        Ok(JsonBody(Unread(request.into_body()), PhantomData))
+        Ok(JsonBody(request.into_body(), PhantomData))
     }
 }
 
 impl<T: DeserializeOwned> JsonBody<T> {
     /// Reads the body by the rules of [`decode`].
     pub(super) async fn read(self) -> Result<T, ApiError> {
-        decode(&read_body(self.0.into_body()).await?)
+        decode(&read_body(self.0).await?)
     }
 
     /// As [`read`](Self::read), for clients that need no certificate.
     pub(super) async fn read_small(self) -> Result<T, ApiError> {
-        decode(&read_up_to(MAX_SMALL_BODY_BYTES, self.0.into_body()).await?)
+        decode(&read_up_to(MAX_SMALL_BODY_BYTES, self.0).await?)
     }
 }
 
@@ -86,7 +62,7 @@ impl<T: Send + 'static> JsonBody<T> {
         max_bytes: usize,
         decode: fn(&[u8]) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        let body = read_up_to(max_bytes, self.0.into_body()).await?;
+        let body = read_up_to(max_bytes, self.0).await?;
         worker::decode(move || decode(&body)).await?
     }
 

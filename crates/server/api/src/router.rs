@@ -16,7 +16,7 @@ use super::access::AccessRules;
 use super::error::{ApiError, naming_etcd};
 use super::judge::header::HeaderWarnings;
 use super::routes::{self, CLUSTER, MONITORING, Route, SETS};
-use super::{Api, health, metrics, reach, request_limits, web_page};
+use super::{Api, health, metrics, reach, request_limits, unread_body, web_page};
 
 /// The `Server` header of every response.
 const SERVER: HeaderValue = HeaderValue::from_static(concat!("fleetd/", env!("CARGO_PKG_VERSION")));
@@ -39,6 +39,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .nest_service("/fleet/ui", web_page::router(routes.clone(), closing))
         .fallback_service(routes)
         .layer(middleware::map_response(remove_allow_header))
+        .layer(middleware::map_request(unread_body::discard))
         .layer(middleware::from_fn(request_limits::refuse_excess))
 }
 

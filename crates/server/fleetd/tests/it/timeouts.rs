@@ -52,18 +52,20 @@ async fn incomplete_requests_time_out() {
 #[tokio::test]
 async fn a_connection_survives_a_refusal_that_precedes_the_body() {
     let api = TestApi::new().await;
-    let mut stream = UnixStream::connect(&api.socket).await.unwrap();
-    let head =
-        "PUT /fleet/v2/cluster/users/%20 HTTP/1.1\r\nHost: fleet\r\nContent-Length: 2\r\n\r\n";
-    stream.write_all(head.as_bytes()).await.unwrap();
-    let mut status = [0; 10];
-    stream.read_exact(&mut status).await.unwrap();
-    assert_eq!(&status, b"HTTP/1.1 4");
-    let rest = "{}GET /livez HTTP/1.1\r\nHost: fleet\r\nConnection: close\r\n\r\n";
-    stream.write_all(rest.as_bytes()).await.unwrap();
-    let mut responses = String::new();
-    stream.read_to_string(&mut responses).await.unwrap();
-    assert!(responses.contains("HTTP/1.1 200"), "{responses}");
+    // refused by its handler, and before any handler
+    for path in ["/fleet/v2/cluster/users/%20", "/nothing"] {
+        let mut stream = UnixStream::connect(&api.socket).await.unwrap();
+        let head = format!("PUT {path} HTTP/1.1\r\nHost: fleet\r\nContent-Length: 2\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut status = [0; 10];
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 4");
+        let rest = "{}GET /livez HTTP/1.1\r\nHost: fleet\r\nConnection: close\r\n\r\n";
+        stream.write_all(rest.as_bytes()).await.unwrap();
+        let mut responses = String::new();
+        stream.read_to_string(&mut responses).await.unwrap();
+        assert!(responses.contains("HTTP/1.1 200"), "{responses}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

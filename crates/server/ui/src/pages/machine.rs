@@ -32,8 +32,11 @@ pub(crate) async fn get(
         ("lines", EVENTS.to_string()),
     ];
     let (units, events) = tokio::try_join!(client.unit_statuses(), client.events(&query))?;
-    // a lost machine has no status
-    let status = client.machine(machine.id()).await.unwrap_or_default();
+    let status = match client.machine(machine.id()).await {
+        // a lost machine has no status
+        Err(error) if error.code() == Some(404) => MachineStatus::default(),
+        status => status?,
+    };
     let load = if status.live {
         let load = client.load_history(&[], Some(machine.id())).await?;
         let marks = load::marks(&visit, &machines, &[EventKind::DeploymentStarted]).await;

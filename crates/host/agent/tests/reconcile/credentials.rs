@@ -1,7 +1,7 @@
 //! Credentials on their way from the cluster to a unit.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
 use crate::test_machine::{PANICS, SLEEP, TestMachine};
@@ -45,6 +45,30 @@ async fn each_unit_gets_the_version_that_its_file_names() {
     machine.wait_until_absent("b.service").await;
     assert_eq!(fs::read(path(&machine, "a.service")).unwrap(), b"new");
     assert!(!path(&machine, "b.service").parent().unwrap().exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_is_replaced_in_its_directory_and_removed_when_it_is_unused() {
+    let mut machine = TestMachine::start().await;
+    machine.credentials.set("password", "1", "old");
+    machine.credentials.set("password", "2", "new");
+    machine.credentials.set("token", "1", "unused later");
+    let both = format!("{}[Service]\nLoadCredential=token\n", uses("1"));
+    machine.launch(&[("a.service", &both)]).await;
+    let first = machine.wait_until_running("a.service").await;
+    let password = path(&machine, "a.service");
+    assert!(password.with_file_name("token").exists());
+    let directory = fs::File::open(password.parent().unwrap()).unwrap();
+
+    machine.launch(&[("a.service", &uses("2"))]).await;
+    machine
+        .wait_for("a.service", |state| {
+            state.hash != first.hash && state.active == "active"
+        })
+        .await;
+    assert_eq!(fs::read(&password).unwrap(), b"new");
+    assert!(!password.with_file_name("token").exists());
+    assert_ne!(directory.metadata().unwrap().nlink(), 0, "it was removed");
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use agent_plan::FileState;
@@ -71,6 +70,7 @@ impl Hook for CredentialsHook {
         let mut is_changed = files.write_environment_files(&version.spec, credentials)?;
         is_changed |= files.write_credentials(contents.unit(), credentials)?;
         is_changed |= files.write_login(version, login)?;
+        files.remove_unused_values(contents.unit(), credentials)?;
         Ok(is_changed)
     }
 
@@ -84,21 +84,20 @@ impl Hook for CredentialsHook {
     }
 
     fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
-        files.remove_credential_values(unit)?;
         files.remove_drop_in(unit, LOGIN_DROP_IN)?;
+        files.remove_unused_values(unit, &Credentials::new())?;
         files.remove_drop_in(unit, ENVIRONMENT_DROP_IN)?;
         files.remove_drop_in(unit, DROP_IN).map(drop)
     }
 }
 
 impl UnitFiles {
-    /// Replaces the credentials of a unit. Returns whether its drop-in has changed.
+    /// Writes the credentials of a unit. Returns whether its drop-in has changed.
     pub(crate) fn write_credentials(
         &self,
         name: &UnitName,
         credentials: &Credentials,
     ) -> Result<bool, FileError> {
-        self.remove_credential_values(name)?;
         if credentials.is_empty() {
             return self.remove_drop_in(name, DROP_IN);
         }
@@ -124,8 +123,8 @@ impl UnitFiles {
         self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
-    /// Gives podman's commands in a unit the login of registries, after the unit's credentials were
-    /// written. Returns whether its drop-in has changed.
+    /// Gives podman's commands in a unit the login of registries. Returns whether its drop-in has
+    /// changed.
     fn write_login(&self, version: &Version, login: Option<&[u8]>) -> Result<bool, FileError> {
         let name = &version.spec.names.record;
         let mut variables = version.file.values("Service", "Environment");
@@ -205,17 +204,37 @@ impl UnitFiles {
         paths.find(|path| path.is_file())
     }
 
-    fn remove_credential_values(&self, name: &UnitName) -> Result<(), FileError> {
+    /// Removes the values that a unit with these credentials no longer needs. The others must never
+    /// be missing: systemd may restart the unit at any moment.
+    fn remove_unused_values(
+        &self,
+        name: &UnitName,
+        credentials: &Credentials,
+    ) -> Result<(), FileError> {
+        let is_used = |file: &str| match file {
+            LOGIN => self.drop_in_path(name, LOGIN_DROP_IN).exists(),
+            _ => matches!(credentials.get(file), Some(Credential::Cluster(_))),
+        };
         let directory = self.credential_directory(name);
-        // also clean up /run/credstore, where an earlier fleetd kept its copies: a directory there
-        // prevents the start of units with ImportCredential=
-        let runtime_directory = self.directories.credentials.ancestors().nth(2);
-        let earlier =
-            runtime_directory.map(|directory| directory.join("credstore").join(name.as_str()));
-        for directory in [Some(directory), earlier].into_iter().flatten() {
+        let (used, unused): (Vec<_>, Vec<_>) = os::file::entries(&directory)
+            .partition(|entry| is_used(&entry.file_name().to_string_lossy()));
+        for path in unused.iter().map(fs::DirEntry::path) {
+            os::file::remove(&path).or_file_error("remove", &path)?;
+        }
+        if used.is_empty() {
             os::file::remove_all(&directory).or_file_error("remove directory", &directory)?;
         }
-        Ok(())
+        self.remove_from_credstore(name)
+    }
+
+    /// Cleans up `/run/credstore`, where an earlier fleetd kept its copies. A directory there
+    /// prevents the start of units with `ImportCredential=`.
+    fn remove_from_credstore(&self, name: &UnitName) -> Result<(), FileError> {
+        let Some(runtime_directory) = self.directories.credentials.ancestors().nth(2) else {
+            return Ok(());
+        };
+        let directory = runtime_directory.join("credstore").join(name.as_str());
+        os::file::remove_all(&directory).or_file_error("remove directory", &directory)
     }
 
     fn credential_directory(&self, name: &UnitName) -> PathBuf {
@@ -223,9 +242,7 @@ impl UnitFiles {
     }
 }
 
-/// Writes a new file that only root can read.
+/// Replaces a file that only root can read.
 fn write_secret(path: &Path, value: &[u8]) -> Result<(), FileError> {
-    os::file::create(path, 0o400)
-        .and_then(|mut file| file.write_all(value))
-        .or_file_error("write", path)
+    os::file::replace_durably(path, value, 0o400).or_file_error("write", path)
 }

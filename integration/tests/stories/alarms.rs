@@ -135,7 +135,7 @@ fn the_last_machine_reports_the_loss_of_etcd_and_the_first_machine() -> Result<(
         cluster.ensure_certificates()?;
         enable(cluster)?;
         let machines = by_id(cluster);
-        use_proxy(machines[1], "10.99.0.1:1")?;
+        block_webhook(machines[1])?;
         machines[2].read([
             "timeout",
             "60",
@@ -172,6 +172,10 @@ fn a_full_etcd_is_reported_once_and_stops_the_heartbeat() -> Result<()> {
         ensure!(after == before, "{after}");
         Ok(())
     })
+}
+
+fn block_webhook(machine: &integration::Machine) -> Result<String> {
+    machine.read(["nft", "table inet fault { chain output { type filter hook output priority 0; tcp dport 8000 reject; }; }"])
 }
 
 fn use_proxy(machine: &integration::Machine, proxy: &str) -> Result<String> {
@@ -216,7 +220,7 @@ fn another_machine_sends_for_a_leader_that_cannot_reach_the_webhook() -> Result<
         let leader = by_id(cluster)
             .into_iter()
             .find(|machine| String::from_utf8_lossy(&record.stdout).contains(machine.id()));
-        leader.unwrap().read(["nft", "table inet fault { chain output { type filter hook output priority 0; tcp dport 8000 reject; }; }"])?;
+        block_webhook(leader.unwrap())?;
         std::fs::remove_file(cluster.lab.folder().join("received"))?;
         start_pending_unit(cluster)?;
         receives(cluster, "Problem: Unit odd.service")?;

@@ -14,7 +14,7 @@ use crate::stories::{self, Story};
 use crate::test::programs;
 
 /// Copies what installs the present programs into the source code at `$0`. The examples stay.
-const COPY_INSTALLATION: &str = r#"cp -R --parents packaging integration/setup-machine.sh $(find unitfiles -maxdepth 1 -type f) "$0""#;
+const COPY_INSTALLATION: &str = r#"cp -R --parents SECURITY.md packaging integration/setup-machine.sh $(find unitfiles -maxdepth 1 -type f) "$0""#;
 
 /// What the released stories print if the programs of a still earlier release are missing.
 const LACKS_RELEASE: &str = "build it with: cargo xtask previous-release";

@@ -75,6 +75,9 @@ impl Cluster {
     /// # Errors
     /// The time limit is exceeded.
     pub fn wait_for_votes(&self) -> Result<()> {
+        if matches!(self.backing, Backing::Etcd) {
+            return Ok(());
+        }
         wait_for("the store to tolerate a failure", TIMEOUT, || {
             match self.fleetctl("cluster status") {
                 Ok(status) if status.contains("may fail") => Ok(()),

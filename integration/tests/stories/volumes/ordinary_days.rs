@@ -13,6 +13,7 @@ use crate::upgrades::{install, present, run};
 
 /// Starts the ledger on m2, beside a plain unit.
 fn start_application(cluster: &Cluster) -> Result<RunningUnits> {
+    cluster.ensure_certificates()?;
     start_ledger(cluster, "orders", REPLICATE)?;
     let beside = format!("{SLEEP}[X-Fleet]\nMachineOf=orders.service\n");
     cluster.start("worker.service", &beside)?;

@@ -1,13 +1,14 @@
 //! An etcd with TLS, whose user may only read and write the prefix.
 
 use std::process::Command;
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, Etcd};
+use integration::{Backing, Cluster, Etcd, Machine, wait_for};
 
-use crate::eventually::{wait_for_output, wait_for_text};
+use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text};
 use crate::external_etcd::{fill, revision};
-use crate::support::{ensure_undisturbed, run_story, start_jobs, start_test_unit};
+use crate::support::{TTL, ensure_undisturbed, run_story, start_jobs, start_test_unit};
 
 const PREFIX: &str = "/_coreos.com/fleet/";
 
@@ -151,22 +152,31 @@ fn directly(cluster: &Cluster, etcd: Etcd) -> Result<()> {
     survives_faults(cluster, &etcd)
 }
 
+/// Waits until no renewal has failed for the time of several leases and tokens.
+///
+/// The first renewals after a restart may fail: two tasks renew the lease while one hands it to the
+/// other, and the proxy can delay its answer to the second by a third of the lease.
+fn wait_for_steady_renewals(machine: &Machine) -> Result<()> {
+    let (mut failures, mut steady_since) = (0, Instant::now());
+    wait_for("steady renewals", TIMEOUT, || {
+        let journal = machine
+            .journal("fleet.service")
+            .map_err(|error| format!("{error:#}"))?;
+        let count = journal.matches("cannot renew").count();
+        if count != failures {
+            (failures, steady_since) = (count, Instant::now());
+        }
+        if steady_since.elapsed() < TTL * 3 {
+            return Err(format!("{failures} renewals have failed"));
+        }
+        Ok(())
+    })
+}
+
 fn through_proxy(cluster: &Cluster, etcd: Etcd) -> Result<()> {
     let etcd = secure(cluster, etcd, OPTIONS)?;
     connect(cluster, &etcd.start_proxy()?)?;
-    let failures = || {
-        anyhow::Ok(
-            cluster
-                .machine("m1")?
-                .journal("fleet.service")?
-                .matches("cannot renew")
-                .count(),
-        )
-    };
-    let before = failures()?;
-    // the time of several renewals and tokens
-    std::thread::sleep(crate::support::TTL * 3);
-    ensure!(failures()? == before, "renewals have failed");
+    wait_for_steady_renewals(cluster.machine("m1")?)?;
     survives_faults(cluster, &etcd)
 }
 

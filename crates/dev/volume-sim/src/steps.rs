@@ -190,6 +190,10 @@ impl World {
         let Some(sent) = self.send(pull).filter(|_| has_room) else {
             return;
         };
+        let id = &self.machines[index].id;
+        let is_listed_as_departed = self
+            .record()
+            .is_some_and(|record| record.departed.contains(id));
         let machine = &mut self.machines[index];
         machine.copied = Copied::Generation(pull.generation, pull.pass);
         if pull.size.is_none() {
@@ -220,6 +224,8 @@ impl World {
             complete_until: machine.time(state.snapshot),
         });
         if pull.replica.is_none() {
+            // its snapshot is now newer than its shutdown, so only the list can hold it back
+            machine.has_departed &= is_listed_as_departed;
             machine.heard_at = Some(self.now);
             machine
                 .loss

@@ -61,6 +61,16 @@ fn no_state_goes_without_a_descendant() {
     });
 }
 
+/// In these histories, a machine shuts down, and the volume is without replicas for a while. The
+/// machine then gets a new replica, and the holder fails.
+#[test]
+fn an_earlier_shutdown_does_not_hold_a_new_replica_back() -> Result<(), String> {
+    for seed in [1235, 8731, 15586] {
+        assert!(volume_sim::play(seed, Mix::ALL)?.failovers > 0);
+    }
+    Ok(())
+}
+
 #[test]
 fn paused_units_continue() {
     let histories = (0..SEEDS).flat_map(|seed| volume_sim::play(seed, Mix::ALL));

@@ -133,7 +133,7 @@ impl LastSchedule {
     }
 
     /// Returns a schedule with exactly these `units`. A unit keeps its saved file if its new
-    /// version is not on the disk yet (`None`), or was edited by hand.
+    /// version has not started yet (`None`), or was edited by hand.
     fn updated(
         &self,
         machine: &MachineId,

@@ -32,6 +32,7 @@ use crate::unit::Unit;
 use crate::unit::attempt::Operation;
 use crate::unit::launch::Crash;
 use crate::version::{FileState, Version};
+use crate::wait::Wait;
 
 /// What a machine knows about its units. The same calls always lead to the same plans.
 #[derive(Debug, Default)]
@@ -289,20 +290,21 @@ impl Machine {
         crate::volumes::users(&self.state)
     }
 
-    /// Returns the units that must start if the machine boots alone, and their templates. A unit has
-    /// no version while its files are not in place.
+    /// Returns the units that must start if the machine boots alone, and their templates.
+    ///
+    /// A machine that is alone cannot ask for other copies, so it only repeats a start that it has
+    /// made with the cluster. Until then, a unit has no version here, and keeps the one that was
+    /// saved earlier, if any. For example, a sticky unit that is moved here must not start while
+    /// its previous machine still runs it.
     pub fn units_to_start_alone(&self) -> BTreeMap<UnitName, Option<Arc<Version>>> {
         let present = |unit: &Unit| match &unit.file {
             FileState::Present(version) => Some(Arc::clone(version)),
             FileState::Absent | FileState::Uncertain(_) => None,
         };
+        let belongs_here =
+            |unit: &Unit| unit.goal.intent.is_run() && !matches!(unit.wait, Some(Wait::RunsOn(_)));
         let mut found = BTreeMap::new();
-        for (name, unit) in self
-            .state
-            .units
-            .iter()
-            .filter(|(_, unit)| unit.goal.intent.is_run())
-        {
+        for (name, unit) in self.state.units.iter().filter(|(_, it)| belongs_here(it)) {
             let version = present(unit);
             if version
                 .as_ref()
@@ -317,7 +319,7 @@ impl Machine {
                 let template = self.state.units.get_key_value(&reference.template);
                 found.extend(template.map(|(name, unit)| (name.clone(), present(unit))));
             }
-            found.insert(name.clone(), version);
+            found.insert(name.clone(), version.filter(|_| unit.phase.is_launched()));
         }
         found
     }

@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use crate::test_machine::{SLEEP, TestMachine, unit};
+use model::UnitState;
+
+use crate::test_machine::{SLEEP, TestMachine, file, unit};
 
 fn with_option(option: &str) -> String {
     format!("{SLEEP}[X-Fleet]\n{option}\n")
@@ -99,6 +101,23 @@ async fn units_that_have_left_the_machine_do_not_start() {
     wait_until_saved().await;
     machine.boot_alone().await;
     assert_eq!(running(&machine), ["global.service"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sticky_unit_that_still_runs_on_its_previous_machine_does_not_start() {
+    let mut machine = machine_with_units().await;
+    let other = machine.join_other_machine().await;
+    let text = with_option("Sticky=yes");
+    let state = UnitState::running(file(&text).hash());
+    let states = [(unit("moved.service"), Some(state))];
+    other.publish(&states).await.unwrap();
+    machine.launch(&[("moved.service", &text)]).await;
+    machine
+        .wait_for("moved.service", |state| !state.problem.is_empty())
+        .await;
+    wait_until_saved().await;
+    machine.boot_alone().await;
+    assert_eq!(running(&machine), ONLY_HERE);
 }
 
 /// Returns a machine that has started `sticky.service` alone, and whose schedule no longer has it.

@@ -22,6 +22,7 @@
 //! | `state UNIT` | prints the published state |
 //! | `passes UNIT COUNT`, `failed-checks UNIT` | further checks pass; prints the published counts |
 //! | `rivals UNIT` | prints the units whose answers do not count for its check |
+//! | `saved` | prints what the machine saves for a boot without the cluster |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,6 +62,7 @@ impl Player {
             ["settle"] => return self.settle(),
             ["state", name] => return self.state(&unit(name)),
             ["rivals", name] => return self.rivals(&unit(name)),
+            ["saved"] => return self.saved(),
             ["failed-checks", name] => {
                 let health = world.machine.report(&unit(name)).unwrap().health.unwrap();
                 return health
@@ -236,6 +238,15 @@ impl Player {
             .get(&(name.clone(), label.to_owned()))
             .cloned();
         known.unwrap_or_else(|| self.define(name, label, &[]))
+    }
+
+    fn saved(&self) -> String {
+        let line = |(name, version): (UnitName, Option<Arc<Version>>)| {
+            let version = version.map_or("as before", |version| self.label(version.hash));
+            format!("saved {name}: {version}\n")
+        };
+        let units = self.world.machine.units_to_start_alone();
+        units.into_iter().map(line).collect()
     }
 
     fn label(&self, hash: Hash) -> &str {

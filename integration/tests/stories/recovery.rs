@@ -185,6 +185,8 @@ fn a_survivor_between_two_stores_says_how_to_recover() -> Result<()> {
             Ok(stderr_of(&cluster.try_fleetctl("cluster recover --yes")?))
         })?;
         survivor.read(["sh", "-c", remedy])?;
+        let journal = survivor.journal("fleet.service")?;
+        ensure!(!journal.contains("timed out. Killing"), "{journal}");
         cluster.fleetctl("cluster recover --yes")?;
         cluster.fleetctl("cluster remove m2 m3")?;
         wait_for_text(&["6"], || Ok(running_jobs(survivor)?.len().to_string()))?;

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use members::{ThisMember, first_address};
 use model::MachineId;
 
-use crate::signals::{Signal, Signals};
+use crate::signals::Signals;
 use crate::{notify, refusal};
 
 /// Refuses all requests and reports this machine to the members, until a signal stops fleetd.
@@ -37,6 +37,6 @@ pub(crate) async fn run(
     tokio::select! {
         failed = refusal::serve(listeners, |_| StatusCode::CONFLICT, message) => match failed? {},
         never = member.report_as_copy() => match never {},
-        () = async { while signals.next().await != Signal::Stop {} } => Ok(()),
+        () = signals.stop() => Ok(()),
     }
 }

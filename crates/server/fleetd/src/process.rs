@@ -151,8 +151,7 @@ impl Process {
             _mesh,
         } = tokio::select! {
             connected = connection => connected?,
-            // tells API clients meanwhile if the store is missing; ends only with an error
-            failed = missing_copy::explain(&config.store_dir, &listeners), if embedded_store => match failed? {},
+            stopped = missing_copy::explain(&config.store_dir, &listeners, &mut signals), if embedded_store => return Ok(stopped?),
             () = found_original(member.as_ref()), if embedded_store => return Ok(()),
         };
 

@@ -47,4 +47,12 @@ impl Signals {
             _ = self.user1.recv() => Signal::DumpState,
         }
     }
+
+    /// Waits for [`Signal::Stop`]. Other signals stay pending for [`next`](Self::next).
+    pub async fn stop(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
 }

@@ -1,6 +1,5 @@
 //! Tells clients what to do while this machine has no store, and no member admits it.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -10,17 +9,24 @@ use axum::http::StatusCode;
 use tokio::time::sleep;
 
 use super::previous_records;
+use crate::signals::Signals;
 use crate::{notify, refusal};
 
 /// The time for which requests wait instead. A member usually admits this machine within a second.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Refuses requests with an explanation if the store in `dir` is still missing after [`PATIENCE`]. The
-/// caller drops the future when the store has started.
+/// Refuses requests with an explanation if the store in `dir` is still missing after [`PATIENCE`], until
+/// a signal stops fleetd. The caller drops the future when the store has started.
+///
+/// A signal has no effect here while a store is likely to start: only the daemon can hand units over.
 ///
 /// # Errors
 /// A socket cannot be used.
-pub(crate) async fn explain(dir: &Path, listeners: &[Listener]) -> io::Result<Infallible> {
+pub(crate) async fn explain(
+    dir: &Path,
+    listeners: &[Listener],
+    signals: &mut Signals,
+) -> io::Result<()> {
     sleep(PATIENCE).await;
     if dir.exists() {
         return std::future::pending().await;
@@ -39,7 +45,10 @@ pub(crate) async fn explain(dir: &Path, listeners: &[Listener]) -> io::Result<In
          says why. If all other members are lost for good, {last_resort}"
     );
     notify::status("Waiting for a member that has the cluster's store");
-    refusal::serve(listeners, status_of, message).await
+    tokio::select! {
+        failed = refusal::serve(listeners, status_of, message) => match failed? {},
+        () = signals.stop() => Ok(()),
+    }
 }
 
 /// Returns the status with which a request is refused. After a 503, clients retry, and fleetctl

@@ -8,7 +8,7 @@ use super::restart::Restart;
 use crate::daemon::{Daemon, Shutdown};
 use crate::embedded_store::{EmbeddedStore, StoreError};
 use crate::notify;
-use crate::signals::{Signal, Signals};
+use crate::signals::Signals;
 
 /// What other machines use while the daemon stops.
 pub(super) struct Servers {
@@ -71,9 +71,8 @@ pub(super) async fn requested_shutdown(systemd: &DbusSystemd) -> Shutdown {
 /// Returns as well when the shutdown was cancelled: the restarted fleetd then joins the cluster
 /// again.
 pub(super) async fn wait_for_machine_shutdown(signals: &mut Signals, inhibitor: ShutdownInhibitor) {
-    let stop_signal = async { while signals.next().await != Signal::Stop {} };
     tokio::select! {
-        () = stop_signal => {}
+        () = signals.stop() => {}
         () = inhibitor.release() => tracing::info!("shutdown of the machine was cancelled: restarting"),
     }
 }

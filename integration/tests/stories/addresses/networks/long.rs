@@ -85,8 +85,8 @@ fn with_systemd_networkd() -> Result<()> {
         let m2 = cluster.machine("m2")?;
         m2.write_file(
             "/etc/systemd/network/10-host0.network",
-            "[Match]\nName=host0\n[Network]\nAddress=10.99.0.12/16\nAddress=fd99::12/64\nGateway=10.99.0.1\n\
-             IPv6AcceptRA=no\n",
+            "[Match]\nName=host0\n[Network]\nAddress=fd99::12/64\nGateway=10.99.0.1\n\
+             IPv6AcceptRA=no\n[Address]\nAddress=10.99.0.12/16\nBroadcast=no\n",
         )?;
         shell(
             m2,

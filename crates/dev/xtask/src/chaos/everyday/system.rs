@@ -34,9 +34,11 @@ pub(super) fn prepare(lab: &Lab, with_resolved: bool) -> Result<()> {
     let status = gcc.status().context("running gcc")?;
     ensure!(status.success(), "cannot compile the slow disk");
     for machine in lab.machines() {
-        // as on the lab's other machines, the address stays while the link is down
+        // As on the lab's other machines, the address stays while the link is down. It exists without
+        // a broadcast address, which networkd 252 would try to add 65,000 times.
         let network = format!(
-            "[Match]\nName=host0\n[Network]\nAddress={}/16\nGateway={}\nIgnoreCarrierLoss=yes\n",
+            "[Match]\nName=host0\n[Address]\nAddress={}/16\nBroadcast=no\n\
+             [Network]\nGateway={}\nIgnoreCarrierLoss=yes\n",
             machine.address(),
             lab.address()
         );

@@ -1,5 +1,7 @@
 //! The front does a working site no harm, and calls no other site ready.
 
+use std::time::Instant;
+
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster};
 
@@ -88,8 +90,26 @@ fn an_update_that_the_front_does_not_reach_is_rolled_back() -> Result<()> {
             "cluster status",
             &format!("WARNING: {URL} is not served"),
         )?;
-        expect(cluster, "m2", "http://10.99.0.12/healthz", "503").map(drop)
+        expect(cluster, "m2", "http://10.99.0.12/healthz", "503")?;
+        ensure_waiting_visitors_log_little(cluster)
     })
+}
+
+/// Ten visitors wait in vain for an instance, which takes about 300 lookups.
+fn ensure_waiting_visitors_log_little(cluster: &Cluster) -> Result<()> {
+    let count = || {
+        let journal = cluster.machine("m2")?.journal("fleet:front.service")?;
+        anyhow::Ok(journal.matches("failed getting dynamic upstreams").count())
+    };
+    let (before, start) = (count()?, Instant::now());
+    let visitors = format!("--parallel --parallel-immediate {URL}/[1-10]");
+    expect(cluster, "m2", &visitors, "503")?;
+    let (lines, seconds) = (count()? - before, start.elapsed().as_secs_f64());
+    ensure!(
+        lines > 0 && (lines as f64) < 2.0 * seconds,
+        "{lines} lines in {seconds:.0} s"
+    );
+    Ok(())
 }
 
 fn a_rename_that_the_front_does_not_reach_is_rolled_back() -> Result<()> {

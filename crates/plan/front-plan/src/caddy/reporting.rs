@@ -32,10 +32,18 @@ pub(super) fn access_logs(sites: &Sites, port: u16, edition: Edition) -> Value {
     json!({"logger_names": names, "skip_unmapped_hosts": !sites.settings.access_log})
 }
 
-/// Caddy's `logging`. It logs an error that has got a page only at the level `debug`.
+/// Caddy's `logging`.
 pub(super) fn logging() -> Value {
-    let errors = ["http.log.error"];
-    json!({"logs": {"default": {"exclude": errors}, "errors": {"include": errors, "level": "DEBUG"}}})
+    let (errors, proxies) = ("http.log.error", "http.handlers.reverse_proxy");
+    json!({"logs": {
+        "default": {"exclude": [errors, proxies]},
+        // Caddy logs an error that has got a page only at this level
+        "errors": {"include": [errors], "level": "DEBUG"},
+        // A request that waits for an instance logs four failed lookups a second. The visitors of
+        // one stopped site would exceed journald's rate limit, which drops the logs of all sites.
+        // Each second, Caddy keeps the first line of a kind and every thousandth after it.
+        "proxies": {"include": [proxies], "sampling": {"first": 1, "thereafter": 1000}},
+    }})
 }
 
 /// A server's `errors`: the pages for requests that no instance has answered. The responses of

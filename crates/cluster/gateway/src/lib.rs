@@ -35,10 +35,11 @@ pub use token::{ShortPassword, Token, check_password, is_login};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::Body;
 use axum::http::{Method, Request, header};
 use axum::response::{IntoResponse, Response};
 use etcd_client::{Channel, Client};
+use futures_util::StreamExt;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -161,7 +162,40 @@ fn list_members(request: &Request<Body>) -> Response {
     response::json(&json!({"header": {}, "members": [{"clientURLs": urls}]}))
 }
 
-async fn read(body: Body, max: usize) -> Result<Bytes, Error> {
-    let read = timeout(BODY_TIMEOUT, to_bytes(body, max)).await;
-    read.ok().and_then(Result::ok).ok_or(Error::Body { max })
+/// Reads a body of up to `max` bytes. Each frame is copied and dropped: a frame of one byte keeps a
+/// whole read buffer in memory.
+async fn read(body: Body, max: usize) -> Result<Vec<u8>, Error> {
+    let read = async {
+        let (mut frames, mut bytes) = (body.into_data_stream(), Vec::new());
+        while let Some(frame) = frames.next().await {
+            let frame = frame.ok().filter(|frame| bytes.len() + frame.len() <= max);
+            bytes.extend_from_slice(&frame?);
+        }
+        Some(bytes)
+    };
+    let read = timeout(BODY_TIMEOUT, read).await;
+    read.ok().flatten().ok_or(Error::Body { max })
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Bytes;
+
+    use super::*;
+
+    /// Three frames of one byte. Each must be dropped before the next one is read.
+    fn trickle() -> Body {
+        let buffer = Bytes::from(vec![b'x']);
+        let next = move || {
+            assert!(buffer.is_unique(), "an earlier frame is kept");
+            Ok::<_, std::io::Error>(buffer.clone())
+        };
+        Body::from_stream(futures_util::stream::repeat_with(next).take(3))
+    }
+
+    #[tokio::test]
+    async fn a_body_is_read_up_to_its_limit_without_keeping_its_frames() {
+        assert_eq!(read(trickle(), 3).await.ok(), Some(b"xxx".to_vec()));
+        assert!(read(trickle(), 2).await.is_err());
+    }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::Version;
+use http_body_util::{BodyExt, Limited};
 use hyper::body::{Frame, SizeHint};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -59,8 +60,29 @@ impl Drop for DiscardOnDrop {
         if !self.has_reader
             && let Ok(runtime) = Handle::try_current()
         {
-            let read = axum::body::to_bytes(std::mem::take(&mut self.body), MAX_BYTES);
-            runtime.spawn(async { drop(timeout(TIMEOUT, read).await) });
+            let body = std::mem::take(&mut self.body);
+            runtime.spawn(async { drop(timeout(TIMEOUT, skip(body)).await) });
         }
+    }
+}
+
+/// Drops each frame at once: a frame of one byte keeps a whole read buffer in memory.
+async fn skip(body: Body) {
+    let mut body = Limited::new(body, MAX_BYTES);
+    while let Some(Ok(_)) = body.frame().await {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_endless_body_is_given_up_and_none_of_it_is_kept() {
+        let buffer = Bytes::from(vec![0; 1024]);
+        let next = move || {
+            assert!(buffer.is_unique(), "an earlier frame is kept");
+            Ok::<_, std::io::Error>(buffer.clone())
+        };
+        skip(Body::from_stream(futures_util::stream::repeat_with(next))).await;
     }
 }

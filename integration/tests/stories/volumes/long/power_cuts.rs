@@ -1,6 +1,6 @@
 //! Power cuts that drop unwritten data, under four programs that `MachineOf=` keeps together.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Database};
 
 use super::super::{LEDGER, REPLICATE, ledger_unit};
@@ -53,10 +53,20 @@ fn ensure_intact(database: &Database<'_>) -> Result<()> {
     for (unit, check, intact) in CHECKS {
         // MariaDB answers only after its recovery
         let check = || database.cluster.fleetctl(&format!("exec {unit} {check}"));
-        let found = wait_for_text(&[intact], check)?;
+        let found =
+            wait_for_text(&[intact], check).with_context(|| journals(database.cluster, unit))?;
         ensure!(found == intact, "{unit}: {found}");
     }
     Ok(())
+}
+
+/// What a service has logged on the machines that are up.
+fn journals(cluster: &Cluster, name: &str) -> String {
+    let (machines, unit) = (cluster.lab.machines(), format!("{name}.service"));
+    let journals = machines
+        .iter()
+        .filter_map(|machine| machine.journal(&unit).ok());
+    Vec::from_iter(journals).join("\n")
 }
 
 /// `POWER_CUTS=100` makes more than five.

@@ -345,9 +345,14 @@ impl Cluster {
 
     /// The logs of every fleetd.
     pub fn logs(&self) -> String {
+        self.journals("fleet.service")
+    }
+
+    /// The journal of a unit on every machine.
+    pub fn journals(&self, unit: &str) -> String {
         let log = |machine: &Machine| {
             let journal = machine
-                .journal("fleet.service")
+                .journal(unit)
                 .unwrap_or_else(|error| format!("{error:#}"));
             format!("---- {} ----\n{journal}\n", machine.name())
         };

@@ -53,20 +53,11 @@ fn ensure_intact(database: &Database<'_>) -> Result<()> {
     for (unit, check, intact) in CHECKS {
         // MariaDB answers only after its recovery
         let check = || database.cluster.fleetctl(&format!("exec {unit} {check}"));
-        let found =
-            wait_for_text(&[intact], check).with_context(|| journals(database.cluster, unit))?;
+        let found = wait_for_text(&[intact], check)
+            .with_context(|| database.cluster.journals(&format!("{unit}.service")))?;
         ensure!(found == intact, "{unit}: {found}");
     }
     Ok(())
-}
-
-/// What a service has logged on the machines that are up.
-fn journals(cluster: &Cluster, name: &str) -> String {
-    let (machines, unit) = (cluster.lab.machines(), format!("{name}.service"));
-    let journals = machines
-        .iter()
-        .filter_map(|machine| machine.journal(&unit).ok());
-    Vec::from_iter(journals).join("\n")
 }
 
 /// `POWER_CUTS=100` makes more than five.

@@ -48,14 +48,20 @@ impl Version {
         number: "1.5.0",
         commit: "20c50c4a",
     };
+    /// The seventh release.
+    pub const V1_6: Version = Version {
+        number: "1.6.0",
+        commit: "c7ddf189",
+    };
     /// All releases, oldest first.
-    pub const RELEASED: [Version; 6] = [
+    pub const RELEASED: [Version; 7] = [
         Version::V1_0,
         Version::V1_1,
         Version::V1_2,
         Version::V1_3,
         Version::V1_4,
         Version::V1_5,
+        Version::V1_6,
     ];
     /// The latest release.
     pub const PREVIOUS: Version = Version::RELEASED[Version::RELEASED.len() - 1];

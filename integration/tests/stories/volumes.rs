@@ -2,6 +2,7 @@
 
 mod going_back;
 mod long;
+mod on_demand;
 mod one_writer;
 mod ordinary_days;
 

@@ -28,6 +28,10 @@ pub struct UnitSpec {
     pub kind: Kind,
     /// The units that systemd starts together with it. They need not exist.
     pub starts: Vec<UnitName>,
+    /// The units that systemd starts when it has ended (`OnFailure=`, `OnSuccess=`).
+    pub starts_afterwards: Vec<UnitName>,
+    /// The units that start it because of its `[Install]` section.
+    pub wanted_by: Vec<UnitName>,
     /// The units whose starts precede its own (`After=`). They need not exist.
     pub after: Vec<UnitName>,
     /// The units whose starts follow its own (`Before=`).
@@ -78,14 +82,19 @@ impl UnitSpec {
             .iter()
             .flat_map(|option| file.values("Unit", option));
         let started = lines.flat_map(str::split_whitespace);
-        let ordered = |option| crate::boot_order::named_units(name, file, "Unit", option);
+        let named = |section, options: &[&str]| {
+            let units = |option: &&str| crate::boot_order::named_units(name, file, section, option);
+            Vec::from_iter(options.iter().flat_map(units))
+        };
         let credentials = used_credentials(file);
         UnitSpec {
             names: UnitNames::of(name),
             kind: Kind::of(name, file),
             starts: valid_names(started.map(|unit| expand_specifiers(unit, name))),
-            after: ordered("After"),
-            before: ordered("Before"),
+            starts_afterwards: named("Unit", &["OnFailure", "OnSuccess"]),
+            wanted_by: named("Install", &["WantedBy", "RequiredBy", "UpheldBy"]),
+            after: named("Unit", &["After"]),
+            before: named("Unit", &["Before"]),
             requirements: Requirements::from_unit_file(name, file),
             environment_files: environment_files(file, &credentials),
             credentials,

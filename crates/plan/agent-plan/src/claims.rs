@@ -78,12 +78,20 @@ impl Claims {
         self.releasing.contains(name) || attempt.is_some_and(|attempt| attempt.retry_at.is_none())
     }
 
+    /// Whether the machine has a claim, and can rely on it.
+    pub(crate) fn is_confirmed(&self, name: &UnitName) -> bool {
+        let hold = self.held.get(name);
+        hold.is_some_and(|hold| hold.confirmed.is_some())
+    }
+
     /// Takes the result of an attempt. Returns whether a fenced unit has lost its claim, and must
-    /// stop. Any other failure is tried again after a pause.
+    /// stop. Any other failure is tried again after a pause, as is that of a unit which `is_idle`:
+    /// it is down, and waits for systemd to start it.
     pub(crate) fn acquired(
         &mut self,
         name: &UnitName,
         result: Result<(), Failure>,
+        is_idle: bool,
         now: Duration,
     ) -> bool {
         let Some(mut attempt) = self.attempts.remove(name) else {
@@ -94,7 +102,7 @@ impl Claims {
         };
         let is_refused = failure.wait().is_some() || failure.kind == FailureKind::Permanent;
         let is_for_fenced_unit = matches!(attempt.claim.subject, Subject::Unit(_));
-        if is_refused && is_for_fenced_unit {
+        if is_refused && is_for_fenced_unit && !is_idle {
             return true;
         }
         attempt.retry_at = Some(now + Pauses::WAITING.after(attempt.failures));

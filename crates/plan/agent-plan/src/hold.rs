@@ -3,6 +3,7 @@
 //! | subject | is claimed | without the claim |
 //! |---|---|---|
 //! | fenced unit | in the batch before each start, and here if it runs without a confirmed claim | the unit stops |
+//! | fenced unit that systemd starts [on demand](crate::on_demand) | here, while it is down | its starters wait |
 //! | address | here, while systemd holds the start back: a socket or timer may start the unit, too | the unit waits |
 //!
 //! This stage runs last, so it knows which units the plan changes.
@@ -20,9 +21,11 @@ use unitfile::UnitName;
 use crate::claim::Claim;
 use crate::claims::{Attempt, Claims};
 use crate::intent::Basis;
+use crate::on_demand::on_demand;
 use crate::plan::{Action, Plan};
 use crate::state::State;
 use crate::unit::Unit;
+use crate::volumes::start_wait;
 
 /// How long a unit may wait for another machine to release its address before that is reported.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -58,12 +61,15 @@ pub(crate) fn hold_claims(state: &mut State, plan: &mut Plan, now: Duration) {
 /// Returns the claims that the machine's units need. Of two units with the same address, the first
 /// one counts.
 fn needs(state: &State) -> BTreeMap<UnitName, Need> {
-    let mut needs = BTreeMap::new();
+    let (mut needs, on_demand) = (BTreeMap::new(), on_demand(&state.units));
     for (name, unit) in state.units.iter().filter(|(name, _)| !name.is_template()) {
         let Some(version) = unit.file.version() else {
             continue;
         };
-        let fenced = Claim::of_fenced(version).filter(|_| runs_fenced(state, name, unit));
+        let fenced = Claim::of_fenced(version).filter(|_| {
+            runs_fenced(state, name, unit)
+                || (on_demand.contains(name) && is_ready(state, name, unit))
+        });
         let addresses = unit
             .needs_addresses()
             .then(|| Claim::of_addresses(&version.spec));
@@ -78,13 +84,24 @@ fn needs(state: &State) -> BTreeMap<UnitName, Need> {
     needs
 }
 
-/// Whether a fenced unit may be running and should have a claim. A unit that is only loaded gets
-/// none, because an administrator could then start it by hand.
+/// Whether a fenced unit may be running and should have a claim. A start by hand does not get
+/// a loaded unit its claim.
 fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
     let is_entitled = unit.phase.is_launched()
         || unit.goal.intent.is_run()
         || state.claims.held.contains_key(name);
     is_entitled && unit.may_be_up() && !unit.attempt.is_changing() && !unit.origin.has_lost_claim
+}
+
+/// Whether a unit that starts on demand may have its claim now. The first claim waits for the
+/// volumes, which the previous machine gives up only after its own claim.
+fn is_ready(state: &State, name: &UnitName, unit: &Unit) -> bool {
+    let has_volumes = || {
+        unit.spec()
+            .is_some_and(|spec| start_wait(state, spec).is_none())
+    };
+    let has_claim = state.claims.held.contains_key(name);
+    !unit.attempt.is_changing() && (has_claim || (unit.has_intended_file() && has_volumes()))
 }
 
 /// Whether a claim that no unit needs at present may be released. The claim on a fenced unit is

@@ -51,6 +51,7 @@ mod machine;
 mod need;
 mod observation;
 mod observe;
+mod on_demand;
 mod phase;
 mod plan;
 mod running_jobs;

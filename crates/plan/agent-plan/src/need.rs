@@ -7,6 +7,7 @@ use model::{UpdateAction, Verb};
 use unitfile::{Hash, UnitName};
 
 use crate::intent::Intent;
+use crate::on_demand::keeps_claim_in_update;
 use crate::unit::attempt::Operation;
 use crate::unit::reload::InPlace;
 use crate::unit::{Unit, Units};
@@ -194,8 +195,8 @@ fn removal(unit: &Unit) -> Option<Need> {
 /// An update usually stops a unit, writes its file, and starts it. But web.socket could start the
 /// old web.service again before the write. So these units get their file first, and then a restart.
 ///
-/// Jobs are left out, because they end by themselves. So are units with a claim, which must be down
-/// before they change.
+/// Jobs are left out, because they end by themselves. So are units that must be down while
+/// their claim changes.
 pub(crate) fn triggered_units(units: &Units) -> BTreeSet<&UnitName> {
     let activated = units.values().filter_map(|trigger| {
         // count a failed trigger too: it starts again when its service has the new version
@@ -205,10 +206,13 @@ pub(crate) fn triggered_units(units: &Units) -> BTreeSet<&UnitName> {
             .filter(|_| listens && trigger.has_intended_file())
     });
     let may_keep_running = |name: &&UnitName| {
-        units.get(*name).and_then(Unit::spec).is_some_and(|spec| {
-            let has_claim = spec.requirements.fence || !spec.requirements.addresses.is_empty();
-            !spec.kind.is_job() && !has_claim
-        })
+        let unit = units.get(*name);
+        unit.zip(unit.and_then(Unit::spec))
+            .is_some_and(|(unit, spec)| {
+                let changes_claim = (spec.requirements.fence && !keeps_claim_in_update(unit))
+                    || !spec.requirements.addresses.is_empty();
+                !spec.kind.is_job() && !changes_claim
+            })
     };
     activated.filter(may_keep_running).collect()
 }

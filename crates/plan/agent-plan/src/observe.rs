@@ -15,6 +15,7 @@ use crate::intent::Intent;
 use crate::observation::{
     FileChange, Found, Observation, Outcome, Reading, StartResult, UnitEvent,
 };
+use crate::on_demand::is_loaded_and_fenced;
 use crate::phase::Transition;
 use crate::plan::Note;
 use crate::state::State;
@@ -53,7 +54,12 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
             state.claims.update_problems(&mut state.changed);
         }
         Observation::Acquired(name, result) => {
-            let has_lost_claim = state.claims.acquired(&name, result, now.monotonic);
+            let is_idle = state.units.get(&name).is_some_and(is_idle_and_fenced);
+            if is_idle && result.is_ok() {
+                // a socket or path unit has failed if it has started the service without its claim
+                renew_triggers(state, &name, now);
+            }
+            let has_lost_claim = state.claims.acquired(&name, result, is_idle, now.monotonic);
             if has_lost_claim && let Some(unit) = state.units.get_mut(&name) {
                 (unit.origin.has_lost_claim, unit.attempt.failure) = (true, None);
                 state.changed.insert(name);
@@ -445,6 +451,12 @@ fn lease_expired(state: &mut State, name: UnitName) {
     let Some(unit) = state.units.get_mut(&name).filter(|unit| unit.is_fenced()) else {
         return;
     };
+    if is_idle_and_fenced(unit)
+        && let Some(hold) = state.claims.held.get_mut(&name)
+    {
+        // a unit that starts on demand gets its token back by acquiring the claim again
+        hold.confirmed = None;
+    }
     if let Some(Operation::Start { is_revoked }) = &mut unit.attempt.operation {
         *is_revoked = true;
     } else if unit.phase.is_launched() {
@@ -452,6 +464,10 @@ fn lease_expired(state: &mut State, name: UnitName) {
         state.notes.push((name.clone(), Note::NotLaunched));
         state.changed.insert(name);
     }
+}
+
+fn is_idle_and_fenced(unit: &Unit) -> bool {
+    is_loaded_and_fenced(unit) && !unit.may_be_up()
 }
 
 fn stopped_with_lease(unit: &mut Unit) {

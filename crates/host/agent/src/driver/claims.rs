@@ -37,7 +37,8 @@ impl Driver {
     pub(super) fn start_acquiring(&mut self, claim: Claim, assignment: Option<Assignment>) {
         let (name, agent) = (claim.name.clone(), Arc::clone(&self.agent));
         let logged_problem = self.end_claim_task(&name);
-        let task = acquire(agent, claim, assignment, self.result_sender());
+        let is_running = self.machine.may_be_up(&claim.unit);
+        let task = acquire(agent, claim, assignment, is_running, self.result_sender());
         let task = ClaimTask {
             task: self.tasks.spawn(Box::pin(task)),
             logged_problem,
@@ -87,16 +88,22 @@ async fn acquire(
     agent: Arc<Agent>,
     claim: Claim,
     assignment: Option<Assignment>,
+    is_running: bool,
     results: UnboundedSender<TaskResult>,
 ) {
     let (name, assignment) = (&claim.name, assignment.as_ref());
     // ignore a failure: the driver may have ended
     let send = |observations| drop(results.send(TaskResult::Observed(observations)));
     let Subject::Address { address, .. } = &claim.subject else {
-        // A fenced unit gets here only if it may be running without a confirmed claim. The claim
-        // before a start is acquired in `file_batch`.
-        let is_running = true;
+        // A fenced unit gets here if it may be running without a confirmed claim, or if systemd
+        // starts it on demand. The claim before a start by fleetd is acquired in `file_batch`.
+        let could_start = is_running || agent.files.has_token(name);
         let result = agent.fence.acquire(&claim, assignment, is_running).await;
+        if result.is_ok() && !could_start {
+            // starts without the token may have used up the unit's start limit; a failure of this
+            // call only delays the next start
+            let _ = agent.systemd.reset_failed(name).await;
+        }
         return send(vec![Observation::Acquired(name.clone(), result)]);
     };
     let result = agent.addresses.acquire(&claim, assignment).await;

@@ -12,8 +12,10 @@ use unitfile::{UnitName, UnitType};
 
 use super::draft::Draft;
 use super::fetch::dependency_wait;
+use crate::failure::Failure;
 use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent};
+use crate::on_demand::is_loaded_and_fenced;
 use crate::unit::{Unit, Units};
 use crate::wait::Wait;
 
@@ -159,12 +161,22 @@ fn site_port_wait(draft: &mut Draft<'_>, name: &UnitName, spec: &UnitSpec) -> Op
 /// together with it. Without the claim, both starts would fail.
 fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<Wait> {
     let units = &draft.state.units;
-    let unit = units.get(fenced)?;
+    let (unit, claims) = (units.get(fenced)?, &draft.state.claims);
+    if is_loaded_and_fenced(unit) && draft.state.basis.is_schedule() {
+        // a real failure of the unit itself does not hold `name` up
+        let is_awaited = !claims.is_confirmed(fenced) && unit.attempt.failure.is_none();
+        let failure = claims
+            .attempts
+            .get(fenced)
+            .and_then(|it| it.failure.as_ref());
+        let wait = failure.and_then(Failure::wait).cloned();
+        return is_awaited.then(|| wait.unwrap_or(Wait::ClaimChanging));
+    }
     let needs_claim = starting_spec(units, fenced)?.requirements.fence
         && draft.state.basis.is_schedule()
         && unit.goal.intent.is_run()
         && !unit.phase.is_launched()
-        && !draft.state.claims.held.contains_key(fenced);
+        && !claims.held.contains_key(fenced);
     // do not wait for a unit that starts this one in turn, or neither would ever begin
     if !needs_claim || started_together(units, fenced).contains(name) {
         return None;

@@ -29,6 +29,7 @@
 //! | `cluster` | joining and leaving a cluster |
 //! | `status` | what a member knows of the cluster |
 //! | `recovery` | backups, and new clusters from what is left |
+//! | `spare` | copies of the file of a store without other members |
 //! | `incarnation` | which cluster continues after a recovery |
 //! | `quota` | refuses writes when the data takes too much memory |
 //! | `lease_queue` | when leases expire |
@@ -64,6 +65,7 @@ mod roles;
 mod serve;
 #[cfg(test)]
 mod simulation;
+pub mod spare;
 mod state;
 mod status;
 mod watch;

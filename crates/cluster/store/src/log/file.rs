@@ -18,7 +18,7 @@ use crate::state::State;
 /// The format version of the file.
 pub(super) const FORMAT: u32 = 1;
 /// The file name.
-pub(super) const NAME: &str = "store.redb";
+pub(crate) const NAME: &str = "store.redb";
 /// The file name during creation.
 const NEW_NAME: &str = "store.redb.new";
 /// redb's cache. It is small, because the file is read only at the start.

@@ -10,7 +10,7 @@ mod rows;
 mod tables;
 
 pub(crate) use disk_log::DiskLog;
-pub(crate) use file::{NewFile, make_dir, write_test_file};
+pub(crate) use file::{NAME as FILE_NAME, NewFile, make_dir, write_test_file};
 pub use memory_log::MemoryLog;
 
 use std::collections::BTreeSet;

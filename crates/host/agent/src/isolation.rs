@@ -8,7 +8,14 @@ use model::MachineId;
 use crate::agent::{Agent, AgentError};
 use crate::driver::Driver;
 use crate::last_schedule::LastSchedule;
-use crate::unit_files::ProvisionalUnits;
+use crate::unit_files::{Directories, ProvisionalUnits};
+
+/// Whether the last schedule has any unit for [`Agent::start_isolated`].
+pub fn has_units_to_start_alone(directories: &Directories, machine: &MachineId) -> bool {
+    !LastSchedule::read(directories, machine)
+        .versions()
+        .is_empty()
+}
 
 impl Agent {
     /// Starts the units of the last schedule that can run on no other machine than this one, apart from

@@ -40,7 +40,7 @@ impl Agent {
     /// member of the cluster. `on_stopped` is called for each unit as soon as it is down.
     ///
     /// Returns the units that did not stop in time. Their files stay, and the next agent removes them
-    /// unless its schedule has them.
+    /// unless its schedule has them. With [`LeaveLimits::keeps_files`], the result is empty.
     ///
     /// # Errors
     /// The receipts, which say which unit files fleetd has written, cannot be read.
@@ -57,6 +57,9 @@ impl Agent {
             (stopped, ()) = async { tokio::join!(stop, release) } => stopped?,
             // keep the addresses of the units that still run from expiring
             () = self.addresses.renew_granted() => {}
+        }
+        if limits.keeps_files {
+            return Ok(BTreeSet::new());
         }
         let left = self.files.scan()?.into_keys();
         let left = BTreeSet::from_iter(left.filter(|name| !name.is_template()));

@@ -76,6 +76,7 @@ pub use counters::Counters;
 pub use credential_source::{CredentialResult, CredentialSource, RestoreResult};
 pub use exec::{ExecError, Executor};
 pub use fence::Fence;
+pub use isolation::has_units_to_start_alone;
 pub use own_units::OwnUnits;
 pub use podman::Podman;
 pub use unit_files::{Directories, FileError, UnitHistory};

@@ -249,10 +249,11 @@ impl UnitFiles {
             self.history.begin(name);
         }
         is_changed |= hooks::run(|hook| hook.before_write(self, contents))?;
+        // after a boot the file is usually there already, and its unit must start on a full disk too
         match contents.generated {
-            Some(generated) => replace_file(&path, &generated.service)?,
-            None => replace_file(&path, &file.to_string())?,
-        }
+            Some(generated) => write_if_changed(&path, &generated.service)?,
+            None => write_if_changed(&path, &file.to_string())?,
+        };
         if !is_new {
             self.write_receipt(name, *hash)?;
         }

@@ -128,7 +128,7 @@ impl Basis {
     }
 }
 
-/// How long a machine that leaves waits for its units.
+/// How long a machine that leaves waits for its units, and what becomes of their files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaveLimits {
     /// For the units to stop. Fenced units take as long as systemd lets them.
@@ -137,6 +137,9 @@ pub struct LeaveLimits {
     pub handover: Duration,
     /// For running jobs to end by themselves. `WaitForJobSec=` may be shorter.
     pub jobs: Duration,
+    /// Whether the unit files stay for the next boot, as on a cluster's only machine. That boot
+    /// then needs no space on the disk.
+    pub keeps_files: bool,
 }
 
 impl LeaveLimits {
@@ -146,6 +149,7 @@ impl LeaveLimits {
             stop: time,
             handover: time / 2,
             jobs: time / 2,
+            keeps_files: false,
         }
     }
 
@@ -155,6 +159,7 @@ impl LeaveLimits {
             stop: Duration::from_secs(10),
             handover: Duration::from_secs(5),
             jobs: Duration::MAX,
+            keeps_files: false,
         }
     }
 

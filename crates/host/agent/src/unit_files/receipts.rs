@@ -15,8 +15,7 @@ use unitfile::{Hash, UnitName};
 
 use super::error::OrFileError as _;
 use super::{
-    FileError, UnitFiles, create_directory, parse_receipt_name, remove_file, replace_file,
-    write_if_changed,
+    FileError, UnitFiles, create_directory, parse_receipt_name, remove_file, write_if_changed,
 };
 
 /// The directory with the copies. systemd ignores it.
@@ -33,7 +32,7 @@ impl UnitFiles {
         if !self.directories.receipts.exists() {
             create_directory(&self.directories.receipts, 0o755)?;
         }
-        replace_file(&self.receipt_path(name), &text)?;
+        write_if_changed(&self.receipt_path(name), &text)?;
         self.write_copy(name, &text)
     }
 

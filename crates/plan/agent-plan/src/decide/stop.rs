@@ -139,6 +139,9 @@ pub(super) fn is_stopped_by_operator(draft: &mut Draft<'_>, name: &UnitName, uni
 ///
 /// A machine that leaves keeps all files until its units are down: a reload would delay their stops.
 pub(super) fn keeps_file(draft: &mut Draft<'_>, name: &UnitName) -> bool {
+    if matches!(draft.state.basis, Basis::Leaving(limits) if limits.keeps_files) {
+        return true;
+    }
     let mut units = draft.state.units.iter();
     match draft.state.departure {
         Some(departure) => {

@@ -7,7 +7,7 @@
 //! | `run UNIT V [REQUEST]`, `load UNIT V`, `remove UNIT`, `keep UNIT` | sets its intent |
 //! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
 //! | `order UNIT VERB SERIAL` | orders it to restart, reload or stop |
-//! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
+//! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving`, `shutting-down-alone` | sets the basis of the intents |
 //! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `start-failed UNIT`, `lease-expired UNIT`, `reloaded` | observations |
 //! | `rejoin`, `unclaimed CLAIM`, `not-added CLAIM [PROBLEM]` | the claims are in doubt; another machine releases one; the service of an address reports |
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
@@ -297,8 +297,11 @@ impl Player {
                     .machine
                     .intents_alone(&Vec::from_iter(self.versions.values().cloned()))
             }
-            "leaving" => {
-                let limits = LeaveLimits::within(Duration::from_secs(60));
+            "leaving" | "shutting-down-alone" => {
+                let limits = LeaveLimits {
+                    keeps_files: basis != "leaving",
+                    ..LeaveLimits::within(Duration::from_secs(60))
+                };
                 world.intents = Intents::leaving(world.disk.keys().cloned(), limits);
             }
             _ => panic!("unknown basis: {basis}"),

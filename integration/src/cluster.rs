@@ -343,9 +343,9 @@ impl Cluster {
         joined.or_else(|error| bail!("{error:#}\n{}", self.logs()))
     }
 
-    /// The logs of every fleetd.
+    /// The logs of every fleetd, and of its own services.
     pub fn logs(&self) -> String {
-        self.journals("fleet.service")
+        self.journals("fleet*")
     }
 
     /// The journal of a unit on every machine.

@@ -269,11 +269,13 @@ fn a_unit_gets_its_address_when_systemd_starts_it() -> Result<()> {
 }
 
 fn an_interrupted_address_is_an_event() -> Result<()> {
-    run_story("address-lost-s", 1, Backing::EmbeddedStore, |cluster| {
+    // m1 has the only vote, so the lease service cannot renew the lease
+    run_story("address-lost-s", 2, Backing::EmbeddedStore, |cluster| {
         let m1 = cluster.machine("m1")?;
         let witness = Witness::start(cluster, ADDRESS)?;
         let events = "events --no-legend --fields=kind --kind address-added,address-lost";
-        cluster.start("web.service", &format!("{WEB}Sticky=yes\n"))?;
+        let on_m1 = format!("{WEB}Sticky=yes\nMachineID={}\n", m1.id());
+        cluster.start("web.service", &on_m1)?;
         witness.wait_for_owner("m1")?;
         wait_for_output(cluster, events, "address-added")?;
         m1.freeze("fleetd")?;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::{Backing, Machine, wait_for};
 
-use crate::support::{SLEEP, run_story};
+use crate::eventually::wait_for_text;
+use crate::support::{SLEEP, run_story, shell};
 
 /// Longer than fleetd waits for the network.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -66,4 +67,46 @@ fn a_machine_that_boots_alone_starts_what_only_it_can_run() -> Result<()> {
         );
         Ok(())
     })
+}
+
+/// m2 has neither its store nor another member to copy it from, and m3 cannot open its port.
+fn a_machine_whose_fleetd_does_not_start_runs_its_global_units() -> Result<()> {
+    run_story("boots-broken-s", 3, Backing::EmbeddedStore, |cluster| {
+        cluster.start("agent.service", &format!("{SLEEP}[X-Fleet]\nGlobal=yes\n"))?;
+        cluster.start(
+            "web.service",
+            &format!("{SLEEP}[X-Fleet]\nConstraint=name=m3\n"),
+        )?;
+        let saved = "grep agent.service /var/lib/fleet/units/.fleet-schedule";
+        for (name, fault) in [
+            (
+                "m2",
+                "systemctl kill --signal=STOP fleet; echo damaged >/var/lib/fleet/store/store.redb",
+            ),
+            (
+                "m3",
+                "echo cluster_listen=192.0.2.7 >>/etc/fleet/fleet.conf",
+            ),
+        ] {
+            wait_for_text(&["agent"], || shell(cluster, name, saved))?;
+            shell(cluster, name, fault)?;
+        }
+        cluster.lab.machines().iter().try_for_each(Machine::kill)?;
+        let machines = [cluster.machine("m2")?, cluster.machine("m3")?];
+        machines.into_iter().try_for_each(Machine::boot)?;
+        for machine in machines {
+            wait_for_text(&["running"], || {
+                machine.property("agent.service", "SubState")
+            })?;
+        }
+        let started = machines[1].property("web.service", "ExecMainStartTimestampMonotonic")?;
+        ensure!(started == "0", "web.service was started");
+        Ok(())
+    })
+}
+
+mod long {
+    crate::support::tests! {
+        a_machine_whose_fleetd_does_not_start_runs_its_global_units,
+    }
 }

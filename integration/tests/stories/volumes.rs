@@ -4,7 +4,9 @@ mod going_back;
 mod long;
 mod on_demand;
 mod one_writer;
+mod only_machine;
 mod ordinary_days;
+mod without_fleetd;
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};

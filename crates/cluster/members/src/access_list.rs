@@ -168,6 +168,11 @@ impl CurrentAccessList {
             .collect()
     }
 
+    /// Whether this machine is the only member. A list that is missing does not show that.
+    pub fn is_only_member(&self) -> bool {
+        self.list.borrow().members.keys().eq([&self.machine])
+    }
+
     /// Whether this is the ID of this machine.
     pub(super) fn is_this_machine(&self, machine: &MachineId) -> bool {
         self.machine == *machine

@@ -109,7 +109,6 @@ pub use store_control::{StoreControl, StoreMember, StoreStatus};
 pub use this_member::{OpenError, ThisMember};
 pub use vault::{Enter, Vault};
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -175,11 +174,10 @@ impl ClusterHandle {
             .next()
     }
 
-    /// Whether the machine of another member answers within `limit`, even if its fleetd is down.
+    /// Whether the machine of another member answers within `limit`, even if its fleetd is down
+    /// or stands still.
     pub async fn answers(&self, id: &MachineId, limit: Duration) -> bool {
-        let no_unit_addresses = BTreeSet::new();
-        let probe = probe::probe(id, &no_unit_addresses, &self.connector);
-        tokio::time::timeout(limit, probe).await == Ok(probe::Reachability::Reachable)
+        probe::answers(id, &self.connector, limit).await
     }
 
     /// Whether the fleetd of another member accepts a connection within `limit`, at its published

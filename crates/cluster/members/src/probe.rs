@@ -65,6 +65,29 @@ pub(super) async fn probe(
     unit_addresses: &BTreeSet<IpAddr>,
     connector: &MemberConnector,
 ) -> Reachability {
+    probe_until(machine, unit_addresses, connector, None).await
+}
+
+/// Whether a member answers within `limit`. A machine that accepts the connection has answered,
+/// even if its fleetd stands still and shows no certificate in that time.
+pub(super) async fn answers(
+    machine: &MachineId,
+    connector: &MemberConnector,
+    limit: Duration,
+) -> bool {
+    let (no_unit_addresses, deadline) = (BTreeSet::new(), Instant::now() + limit);
+    let probe = probe_until(machine, &no_unit_addresses, connector, Some(deadline));
+    // at the deadline, the probe still gets its turn before the timeout
+    timeout_at(deadline, probe).await == Ok(Reachability::Reachable)
+}
+
+/// Like [`probe`]. The wait for a certificate ends at `deadline`, if there is one.
+async fn probe_until(
+    machine: &MachineId,
+    unit_addresses: &BTreeSet<IpAddr>,
+    connector: &MemberConnector,
+    deadline: Option<Instant>,
+) -> Reachability {
     let Some(published) = connector.access_list().address(machine) else {
         return Reachability::Unknown;
     };
@@ -78,7 +101,15 @@ pub(super) async fn probe(
     }
     let found = connector.addresses().of(machine);
     let found = found.iter().filter_map(|address| address.parse().ok());
-    let is_machine = |stream| async move { Some(connector.identify(stream).await? == *machine) };
+    let is_machine = |stream| async move {
+        let deadline = deadline.unwrap_or_else(|| Instant::now() + CERTIFICATE_TIMEOUT);
+        Some(
+            timeout_at(deadline, connector.identify(stream))
+                .await
+                .ok()??
+                == *machine,
+        )
+    };
     let addresses = required_proofs(&own, found, unit_addresses);
     let dialer = &connector.dialer;
     let connect = |address| async move {

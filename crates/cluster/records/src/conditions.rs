@@ -46,6 +46,14 @@ impl OwnConditions {
         });
     }
 
+    /// Notes the result of a check that is published only while it fails.
+    pub fn set_failure(&self, subject: Subject, reason: Option<String>) {
+        match reason {
+            Some(reason) => self.set(subject, Condition::failed(reason)),
+            None => self.remove(&subject),
+        }
+    }
+
     /// Withdraws a condition that the machine no longer checks.
     pub fn remove(&self, subject: &Subject) {
         self.found

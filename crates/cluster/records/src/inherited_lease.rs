@@ -12,8 +12,6 @@ use crate::{Membership, compare};
 pub struct InheritedLease {
     /// The membership.
     pub membership: Membership,
-    /// The revision at which the registration was last written.
-    pub(crate) revision: i64,
 }
 
 impl InheritedLease {
@@ -23,7 +21,9 @@ impl InheritedLease {
         let registry = &self.membership.registry;
         let key = registry.machine_key(&self.membership.machine.id);
         registry
-            .wait_while(key, |record| record.mod_revision() == self.revision)
+            .wait_while(key, |record| {
+                record.mod_revision() == self.membership.revision
+            })
             .await;
     }
 
@@ -46,7 +46,10 @@ impl InheritedLease {
             ..machine.clone()
         };
         let txn = Txn::new()
-            .when([compare::written_at(registry.machine_key(id), self.revision)])
+            .when([compare::written_at(
+                registry.machine_key(id),
+                self.membership.revision,
+            )])
             .and_then([
                 keyspace.put_on_lease(id, &restarting, *lease),
                 keyspace.get::<Machine>(id),
@@ -59,11 +62,18 @@ impl InheritedLease {
         let Some(stored) = stored.filter(|stored| stored.value.restarting) else {
             return Ok(false);
         };
-        self.revision = stored.mod_revision;
+        self.membership.revision = stored.mod_revision;
         self.membership.resign().await?;
+        let Membership {
+            registry,
+            machine,
+            revision,
+            ..
+        } = &self.membership;
+        let (keyspace, id) = (&registry.keyspace, &machine.id);
         for name in replicas {
             let txn = Txn::new()
-                .when([compare::written_at(registry.machine_key(id), self.revision)])
+                .when([compare::written_at(registry.machine_key(id), *revision)])
                 .and_then([keyspace.delete::<Replica>(&(id.clone(), name.clone()))]);
             registry.etcd.txn("withdrawing a replica", txn).await?;
         }

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_access::{Error, LeaseInfo, txn_records};
-use etcd_client::{Compare, Txn, TxnResponse};
+use etcd_client::{Compare, KeyValue, Txn, TxnResponse};
 use model::{Machine, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -182,9 +182,22 @@ impl Registry {
             requested,
         };
         Ok((lease.ttl_seconds > 0).then(|| InheritedLease {
-            membership: self.new_membership(&machine, lease, record.create_revision()),
-            revision: record.mod_revision(),
+            membership: self.new_membership(&machine, lease, record),
         }))
+    }
+
+    /// Ends the lease of an earlier boot, which saves [`join`](Self::join) its wait. Call this only if
+    /// no other computer can write to the records.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    #[boxed::future]
+    pub async fn end_earlier_boot(&self, machine: &Machine) -> Result<(), Error> {
+        let owner = self.registration_owner(&machine.id).await?;
+        match owner.filter(|owner| owner.machine.boot_id != machine.boot_id && owner.lease != 0) {
+            Some(owner) => self.etcd.revoke_lease(owner.lease).await,
+            None => Ok(()),
+        }
     }
 
     async fn registration_owner(&self, id: &MachineId) -> Result<Option<Owner>, Error> {
@@ -371,10 +384,11 @@ impl Registry {
         if record.lease() != lease.id || record.value() != written {
             return None;
         }
-        Some(self.new_membership(machine, lease, record.create_revision()))
+        Some(self.new_membership(machine, lease, &record))
     }
 
-    fn new_membership(&self, machine: &Machine, lease: Lease, generation: i64) -> Membership {
+    fn new_membership(&self, machine: &Machine, lease: Lease, record: &KeyValue) -> Membership {
+        let generation = record.create_revision();
         Membership {
             registry: self.clone(),
             machine: Machine {
@@ -384,6 +398,7 @@ impl Registry {
             lease: lease.id,
             ttl: seconds(lease.ttl_seconds),
             generation,
+            revision: record.mod_revision(),
             inherited_states: BTreeSet::new(),
             renewed: Arc::new(watch::Sender::new(lease.requested)),
             write_sequence: Arc::default(),

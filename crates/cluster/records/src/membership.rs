@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::{Duration, SystemTime};
 
 use etcd_access::{Error, LeaseExpired};
-use etcd_client::{Compare, CompareOp, Txn};
+use etcd_client::{Compare, CompareOp, KeyValue, Txn};
 use model::event::{Event, EventKind};
 use model::{LostMachine, Machine};
 use os::time::unix_millis;
@@ -29,6 +29,8 @@ pub struct Membership {
     pub ttl: Duration,
     /// Create-revision of the registration. The leader records it with the machine's schedule.
     pub generation: i64,
+    /// The revision at which the registration was written.
+    pub revision: i64,
     /// Units whose states an earlier process of this boot published. These records still exist.
     pub inherited_states: BTreeSet<UnitName>,
     /// See [`Membership::renewals`].
@@ -46,13 +48,16 @@ impl Membership {
     }
 
     /// Waits until the registration is deleted or overwritten without this machine's lease, for
-    /// instance by hand. The machine must join again then, although its lease is alive.
+    /// instance by hand, or until the lease service has noted in it that fleetd stands still. The
+    /// machine must join again then, although its lease is alive.
     #[boxed::future]
     pub async fn registration_overwritten(&self) {
         let key = self.registry.machine_key(&self.machine.id);
-        self.registry
-            .wait_while(key, |record| record.lease() == self.lease)
-            .await;
+        let is_intact = |record: &KeyValue| {
+            let machine = self.registry.keyspace.decode::<Machine>(record);
+            record.lease() == self.lease && machine.is_none_or(|it| !it.value.restarting)
+        };
+        self.registry.wait_while(key, is_intact).await;
     }
 
     /// Returns when the last successful renewal was requested. etcd ends the lease no earlier than

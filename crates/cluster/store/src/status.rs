@@ -88,6 +88,10 @@ impl Node {
             voters.is_empty() || voters.iter().filter(can_save).count() * 2 > voters.len();
         let describe = |member: &Member| {
             let known = health_of(member.id);
+            let leads_alone = members.len() == 1 && leadership.leader == Some(member.id);
+            let online = known
+                .map(|known| known.online)
+                .or(leads_alone.then_some(true));
             MemberStatus {
                 name: member.name.clone(),
                 address: member.address.clone(),
@@ -96,7 +100,7 @@ impl Node {
                     id if roles.learners.contains(&id) || is_next_voter(&id) => Role::Standby,
                     _ => Role::Joining,
                 },
-                online: known.map(|known| known.online && !hangs_here(member.id)),
+                online: online.map(|online| online && !hangs_here(member.id)),
                 is_behind: known.is_some_and(|known| known.is_behind || hangs_here(member.id)),
                 lag: known.map_or(0, |known| known.lag),
             }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use os::time::boot_time;
 use sd_notify::NotifyState;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use crate::alarm::Alarm;
 use crate::announcements::Announcements;
@@ -35,13 +35,12 @@ const UNWANTED_TIMEOUT: Duration = Duration::from_secs(10);
 /// manager configures the interface again.
 const BRIEF_ABSENCE: Duration = Duration::from_secs(1);
 
-/// Gives this machine an address while fleetd grants it, until the process gets SIGTERM.
+/// Gives this machine an address while fleetd grants it, until `stop` is cancelled.
 ///
 /// # Errors
 /// The kernel refuses a socket, or fleetd does not ask for the address.
 #[boxed::future]
-pub async fn hold(files: AddressFiles, ip: IpAddr) -> io::Result<()> {
-    let mut terminated = signal(SignalKind::terminate())?;
+pub async fn hold(files: AddressFiles, ip: IpAddr, stop: CancellationToken) -> io::Result<()> {
     let (grants, interfaces) = (GrantWatch::start(files.directory())?, Monitor::start()?);
     let alarm = Alarm::new()?;
     let mut holder = Holder {
@@ -65,7 +64,7 @@ pub async fn hold(files: AddressFiles, ip: IpAddr) -> io::Result<()> {
     };
     let ended = tokio::select! {
         ended = work => ended,
-        _ = terminated.recv() => Ok(()),
+        () = stop.cancelled() => Ok(()),
     };
     holder.remove(NO_PROBLEM)?;
     ended

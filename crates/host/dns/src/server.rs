@@ -20,7 +20,6 @@ use model::names::Zone;
 use nix::sys::socket::{setsockopt, sockopt};
 use os::parsed_file::ParsedFile;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -67,13 +66,12 @@ struct Server {
     stopping: CancellationToken,
 }
 
-/// Answers queries until systemd stops the process.
+/// Answers queries until `stop` is cancelled.
 ///
 /// # Errors
 /// systemd has passed no sockets, or others than those of UDP and TCP.
 #[boxed::future]
-pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
+pub async fn serve(files: &NameFiles, role: Role, stop: CancellationToken) -> io::Result<()> {
     let server = Arc::new(Server {
         role,
         files: files.clone(),
@@ -84,7 +82,7 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
         views: files.views_reader(),
         forwarded: std::array::from_fn(|_| Arc::new(Semaphore::new(MAX_FORWARDED))),
         tasks: TaskTracker::new(),
-        stopping: CancellationToken::new(),
+        stopping: stop,
     });
     let mut passed = ListenFd::from_env();
     if passed.len() == 0 {
@@ -115,8 +113,7 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
         }
     }
     tokio::spawn(notify_watchdog());
-    terminate.recv().await;
-    server.stopping.cancel();
+    server.stopping.cancelled().await;
     server.tasks.close();
     let _ = timeout(STOP_TIMEOUT, server.tasks.wait()).await;
     Ok(())

@@ -122,7 +122,7 @@ impl GuardFiles {
 
     /// Lists all resources, including revoked ones.
     pub fn resources(&self) -> BTreeSet<Resource> {
-        let volumes = names_before(VOLUME_SUFFIX, self.directory()).map(Resource::Volume);
+        let volumes = self.volumes().into_iter();
         let units = names_before(".d", self.runtime_units.clone())
             .filter_map(|name| Resource::parse(&name))
             .filter(|unit| self.is_granted(unit));
@@ -181,6 +181,20 @@ impl GuardFiles {
             }
         }
         Ok(())
+    }
+
+    /// Revokes a replicated volume, and the units that write to it.
+    pub fn revoke_volume(&self, volume: &Resource, now: Duration) -> io::Result<()> {
+        let units = self.resources().into_iter();
+        let mut units = units.filter(|unit| self.volumes_of(unit).contains(volume));
+        // the units come first, or the guard would kill them as other writers of the volume
+        units.try_for_each(|unit| self.revoke(&unit, now))?;
+        self.revoke(volume, now)
+    }
+
+    /// Lists the replicated volumes, including paused and revoked ones.
+    pub fn volumes(&self) -> Vec<Resource> {
+        Vec::from_iter(names_before(VOLUME_SUFFIX, self.directory()).map(Resource::Volume))
     }
 
     /// Whether a resource is a replicated volume, or a unit with one. Only then is a pause safe,

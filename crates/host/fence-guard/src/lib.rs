@@ -7,7 +7,7 @@
 //!
 //! The guard does not rely on systemd: a stop job waits for the units that are ordered after it, a start
 //! job replaces it, and no job runs during a reload. All state is in files, so the guard can be restarted
-//! at any time.
+//! at any time. systemd in turn keeps the guard running, with or without fleetd.
 //!
 //! | file | content |
 //! |---|---|
@@ -16,6 +16,7 @@
 //! | `linux` | the real host |
 //! | `freezer` | makes the processes of a unit stand still |
 //! | `writers` | finds the processes that write to a directory |
+//! | `last_resort.sh` | ends the fenced units if the guard cannot run |
 //! | `earlier_release` | the lease of a fleetd before 1.5.0 |
 
 mod earlier_release;
@@ -24,6 +25,8 @@ pub mod freezer;
 mod linux;
 mod watch;
 mod writers;
+
+use std::time::Duration;
 
 pub use files::{DROP_IN_NAME, GuardFiles, Resource, TOKEN_NAME};
 pub use linux::serve;
@@ -36,21 +39,33 @@ pub const SERVICE: &str = model::own_service::FENCE.name;
 /// The service that renews the lease while fleetd is down. A shutdown stops it after the fenced units.
 pub const LEASE_SERVICE: &str = model::own_service::LEASE.name;
 
-/// The unit file of the guard, without `ExecStart=`. Neither a shutdown nor `systemctl isolate` stops
-/// it, because they may take longer to stop the units than the lease lasts.
+/// The time after which systemd restarts a guard that hangs. The next one must pause the writers
+/// before a successor takes their volume, 2.6 s after the end of the lease.
+pub const WATCHDOG: Duration = Duration::from_millis(1500);
+
+/// The shell script that systemd runs whenever the guard has ended. Its argument is
+/// [`GuardFiles::runtime_units`].
+pub const LAST_RESORT: &str = include_str!("last_resort.sh");
+
+/// The unit file of the guard, without its commands. Nothing stops the guard: a shutdown or
+/// `systemctl isolate` may take longer to stop the units than the lease lasts, and
+/// `systemctl stop 'fleet*'` leaves them running.
 pub const UNIT_FILE: &str = "\
 # written by fleetd; ends fenced units and pauses the writers of replicated volumes when the machine's lease ends
 [Unit]
 Description=Guard of this machine's fleet lease
 DefaultDependencies=no
 IgnoreOnIsolate=yes
+RefuseManualStop=yes
 StartLimitIntervalSec=0
 CollectMode=inactive-or-failed
 [Service]
 Type=notify
 Restart=on-failure
 RestartForceExitStatus=SIGTERM SIGINT SIGHUP
-RestartSec=200ms
+RestartSec=100ms
+TimeoutStartSec=10
+WatchdogSignal=SIGKILL
 Nice=-10
 CPUWeight=1000
 OOMScoreAdjust=-900

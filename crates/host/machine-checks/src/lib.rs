@@ -27,6 +27,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
 use model::ActiveState;
 use model::condition::{Checker, Checks, Condition, ENGINES, Subject};
@@ -46,11 +47,15 @@ pub use helpers::Helper;
 /// How many subjects of one list are checked at a time.
 const CONCURRENT_CHECKS: usize = 64;
 
+/// A check of another component, which notes its own result.
+pub type Check = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// The checks of this machine.
 pub struct Inspector {
     registry: Registry,
     systemd: Arc<dyn Systemd>,
     helpers: Vec<Helper>,
+    added: Mutex<Vec<Check>>,
     listeners: tokio::sync::Mutex<ListenerCheck>,
     timetable: Mutex<Timetable>,
     rescheduled: Notify,
@@ -69,6 +74,7 @@ impl Inspector {
             registry,
             systemd,
             helpers,
+            added: Mutex::default(),
             listeners: ListenerCheck::new(receipts).into(),
             timetable: Mutex::default(),
             rescheduled: Notify::new(),
@@ -125,16 +131,26 @@ impl Inspector {
             .lock()
             .add(&checks.subjects, Instant::now() + timetable::KEEP_REQUESTED);
         tokio::join!(
-            self.check_helpers(),
-            self.check_listeners(),
+            self.check_machine(),
             self.clone().check_all(checks.subjects)
         );
     }
 
-    /// Repeats the checks that no list has to ask for.
+    /// Runs a check now, and from then on together with those of Flotilla's services.
+    pub async fn add_check(&self, check: Check) {
+        self.added.lock().push(Arc::clone(&check));
+        check().await;
+    }
+
+    /// Makes the checks that no list has to ask for.
+    async fn check_machine(&self) {
+        let added = join_all(self.added.lock().iter().map(|check| check()));
+        tokio::join!(self.check_helpers(), self.check_listeners(), added);
+    }
+
     async fn watch_machine(&self) -> Infallible {
         loop {
-            tokio::join!(self.check_helpers(), self.check_listeners());
+            self.check_machine().await;
             sleep(timetable::INTERVAL).await;
         }
     }

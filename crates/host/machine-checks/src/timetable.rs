@@ -77,7 +77,13 @@ impl Timetable {
         let is_foreign = |subject: &Subject| {
             matches!(
                 subject,
-                Subject::Store | Subject::Engine | Subject::Backup(_) | Subject::Helper(_)
+                Subject::Store
+                    | Subject::StoreDisk
+                    | Subject::StoreFile
+                    | Subject::Configuration
+                    | Subject::Engine
+                    | Subject::Backup(_)
+                    | Subject::Helper(_)
             )
         };
         for subject in subjects.iter().filter(|subject| !is_foreign(subject)) {

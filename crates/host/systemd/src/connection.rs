@@ -183,6 +183,21 @@ impl BusConnection {
         })
     }
 
+    /// Waits until there has been no connection for `time`.
+    pub(crate) async fn lost_for(&self, time: Duration) {
+        let mut connection = self.connection.subscribe();
+        loop {
+            // neither wait fails, because `self` has the sender
+            _ = connection.wait_for(Option::is_none).await;
+            if timeout(time, connection.wait_for(Option::is_some))
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+
     /// Makes calls, and repeats them if systemd has left the bus and returns soon.
     pub(crate) async fn repeat_after_loss<T, Calls>(
         &self,

@@ -405,6 +405,11 @@ impl DbusSystemd {
         })
     }
 
+    /// Waits until systemd has been unreachable for `time`.
+    pub async fn unreachable_for(&self, time: Duration) {
+        self.connection.lost_for(time).await;
+    }
+
     /// Calls a method of the manager.
     pub(crate) async fn call_manager<T>(
         &self,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use model::own_service::{ALL, Lifetime, OwnService};
+use model::own_service::{ALL, Lifetime, OnChange, OwnService};
 use os::program::Run;
 use os::{command, file};
 
@@ -28,7 +28,7 @@ pub struct Definition {
 }
 
 /// Writes unit files, with at most one reload. Returns the services whose files were replaced, and
-/// begins to restart those of them that run and have `restarts_on_change`.
+/// begins to restart those of them that run, as their [`OnChange`] says.
 #[boxed::future]
 pub async fn install(definitions: &[Definition]) -> io::Result<Vec<&'static OwnService>> {
     let (mut replaced, mut must_reload) = (Vec::new(), false);
@@ -47,12 +47,13 @@ pub async fn install(definitions: &[Definition]) -> io::Result<Vec<&'static OwnS
     if must_reload {
         systemctl(&["daemon-reload"]).await?;
     }
-    let restarted = replaced.iter().filter(|service| service.restarts_on_change);
-    for_all(
-        &["try-restart", "--no-block"],
-        &Vec::from_iter(restarted.copied()),
-    )
-    .await?;
+    let with = |on_change| {
+        let services = replaced.iter().copied();
+        Vec::from_iter(services.filter(|service| service.on_change == on_change))
+    };
+    // ignore a failure: systemd refuses to signal a service that it has not loaded
+    let _ = for_all(&["kill"], &with(OnChange::Terminate)).await;
+    for_all(&["try-restart", "--no-block"], &with(OnChange::Restart)).await?;
     Ok(replaced)
 }
 

@@ -62,7 +62,7 @@ use os::time::{since_epoch, unix_time};
 
 pub use machine::{Options, Volumes};
 pub use protocol::{SESSION_PATH, Session};
-pub use sender::SnapshotSender;
+pub use sender::{SnapshotSender, superseded};
 pub use volume_plan::Replication;
 
 /// The directory of fleetd's runtime files, to which `model::volume::permit_path` refers.

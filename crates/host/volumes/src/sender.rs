@@ -1,4 +1,5 @@
-//! Sends snapshots to the replicas while fleetd is down. It reads the machine's notes, and changes none.
+//! What the lease service does with volumes while fleetd is down: it sends snapshots to the replicas,
+//! and looks for successors. It reads the machine's notes, and changes none.
 //!
 //! The *ledger* has the machine's notes. A volume's *custody* in the ledger says which generation
 //! the machine holds or claims.
@@ -10,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use axum::body::Body;
 use futures_util::StreamExt;
 use model::MachineId;
-use model::volume::{State, VolumeName};
+use model::volume::{State, VolumeName, VolumeRecords};
 use parking_lot::Mutex;
 use volume_plan::Pass;
 
@@ -19,6 +20,19 @@ use crate::ledger::Ledger;
 use crate::machine::LEDGER;
 use crate::protocol::Reading;
 use crate::task::{Report, Task};
+
+/// Returns the volumes that this machine holds by its notes, and that another one has taken over.
+///
+/// # Errors
+/// The notes cannot be read.
+pub fn superseded(records: &VolumeRecords, machine: &MachineId) -> Result<Vec<VolumeName>> {
+    let ledger = Ledger::new(LEDGER.into());
+    ledger.load()?;
+    let all = records.all.iter();
+    let taken =
+        all.filter(|(name, record)| ledger.get(name).custody.is_superseded(record, machine));
+    Ok(taken.map(|(name, _)| name.clone()).collect())
+}
 
 /// Serves the sessions of replicas in place of fleetd.
 #[derive(Debug, Default)]

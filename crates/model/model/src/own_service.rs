@@ -23,8 +23,8 @@ pub struct OwnService {
     pub lifetime: Lifetime,
     /// What a machine that has it expects of it.
     pub check: Check,
-    /// Whether a new unit file restarts it. False if units or visitors would notice the restart.
-    pub restarts_on_change: bool,
+    /// What a new unit file does to the running service.
+    pub on_change: OnChange,
     /// Whether the removal of the package stops it. False if the units that keep running rely on
     /// it.
     pub stops_with_package: bool,
@@ -41,10 +41,21 @@ pub enum Lifetime {
     Transient,
 }
 
+/// How a running service gets a new unit file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnChange {
+    /// It keeps running, because units or visitors would notice a restart.
+    Keep,
+    /// It is restarted.
+    Restart,
+    /// It refuses restarts, so it gets SIGTERM, and systemd starts it again.
+    Terminate,
+}
+
 /// What a machine expects of an installed service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
-    /// Nothing: its failure shows in another service or in a unit.
+    /// Nothing: its failure shows in another service or in a unit, or fleetd watches it.
     None,
     /// It starts when it is needed, and must not have failed.
     NotFailed,
@@ -72,23 +83,23 @@ macro_rules! table {
 
 table! {
     LEASE {
-        purpose: "Renews the machine's lease while fleetd is down.",
+        purpose: "Renews the machine's lease while fleetd is down or hangs.",
         name: "fleet:lease.service",
         state: "/run/fleet/lease.json",
-        outage: "A long restart of fleetd counts as the loss of the machine.",
+        outage: "fleetd starts it again. Without fleetd, it first stops the units with replicated volumes.",
         lifetime: Lifetime::Transient,
         check: Check::None,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: false,
     }
     FENCE {
         purpose: "Stops fenced units and pauses replicated volumes when the lease ends.",
         name: "fleet:fence.service",
         state: "/run/systemd/system/.fleet-fence",
-        outage: "fleetd starts it again.",
+        outage: "It refuses to stop. systemd restarts it if it is killed or hangs.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: true,
+        on_change: OnChange::Terminate,
         stops_with_package: false,
     }
     ADDRESS {
@@ -98,7 +109,7 @@ table! {
         outage: "The machine loses the address, until fleetd starts the service again.",
         lifetime: Lifetime::Runtime,
         check: Check::None,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: false,
     }
     NETWORK {
@@ -108,7 +119,7 @@ table! {
         outage: "Tunnels and closed ports stay as they are. Units with new ports wait.",
         lifetime: Lifetime::Lasting,
         check: Check::Active,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
     WIREGUARD {
@@ -118,7 +129,7 @@ table! {
         outage: "The tunnels end, until the network's service starts it again.",
         lifetime: Lifetime::Lasting,
         check: Check::None,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: false,
     }
     FRONT {
@@ -128,7 +139,7 @@ table! {
         outage: "This machine serves no site.",
         lifetime: Lifetime::Lasting,
         check: Check::Answers,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: true,
     }
     FRONT_GUARD {
@@ -138,7 +149,7 @@ table! {
         outage: "The front stops too.",
         lifetime: Lifetime::Transient,
         check: Check::None,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: false,
     }
     NAMES_SOCKET {
@@ -148,7 +159,7 @@ table! {
         outage: "The front and the machine's programs find no instances.",
         lifetime: Lifetime::Runtime,
         check: Check::Active,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: true,
     }
     NAMES {
@@ -158,7 +169,7 @@ table! {
         outage: "The next query starts it.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
     RELAY_LINK {
@@ -168,7 +179,7 @@ table! {
         outage: "Units cannot resolve the cluster's names.",
         lifetime: Lifetime::Runtime,
         check: Check::LinkIsUp,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
     RELAY_SOCKET {
@@ -178,7 +189,7 @@ table! {
         outage: "Units cannot resolve the cluster's names.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: true,
     }
     RELAY {
@@ -188,7 +199,7 @@ table! {
         outage: "The next query starts it.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
     RESOLVER_SOCKET {
@@ -198,7 +209,7 @@ table! {
         outage: "These units cannot resolve the cluster's names.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: true,
     }
     RESOLVER {
@@ -208,7 +219,7 @@ table! {
         outage: "The next query starts it.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
     RESOLVED_LINK {
@@ -218,7 +229,7 @@ table! {
         outage: "The machine's programs cannot resolve them.",
         lifetime: Lifetime::Runtime,
         check: Check::NotFailed,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
     ROUTE_PATH {
@@ -228,7 +239,7 @@ table! {
         outage: "The route to the cluster's names is not updated.",
         lifetime: Lifetime::Runtime,
         check: Check::None,
-        restarts_on_change: false,
+        on_change: OnChange::Keep,
         stops_with_package: true,
     }
     ROUTE {
@@ -238,7 +249,7 @@ table! {
         outage: "The next change starts it.",
         lifetime: Lifetime::Runtime,
         check: Check::None,
-        restarts_on_change: true,
+        on_change: OnChange::Restart,
         stops_with_package: true,
     }
 }

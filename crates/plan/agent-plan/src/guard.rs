@@ -4,14 +4,14 @@
 //! *revoked*: it must end. The crate `fence-guard` observes and acts.
 //!
 //! A lease that returns changes nothing here. Another machine may have taken over meanwhile, so fleetd
-//! asks the records, and then confirms or revokes what is paused.
+//! asks the records, and then confirms or revokes what is paused. The lease service revokes it too.
 
 use std::time::Duration;
 
 /// What the guard sees of a paused unit or volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Paused {
-    /// Whether fleetd has found that another machine has it.
+    /// Whether fleetd or the lease service has found that another machine has it.
     pub is_revoked: bool,
     /// Whether fleetd has found that it still belongs to this machine.
     pub is_confirmed: bool,

@@ -43,6 +43,12 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
             let (place, reason) = (machine(id), &condition.reason);
             problems.extend(match subject {
                 Subject::Store => Some(Problem::of_store(id.as_str(), reason)),
+                Subject::StoreDisk | Subject::StoreFile => {
+                    Some(ProblemKind::Store.fault(format!("On {place}, {reason}.")))
+                }
+                Subject::Configuration => Some(ProblemKind::Helper.fault(format!(
+                    "fleetd cannot start with the fleet.conf of {place}: {reason}."
+                ))),
                 Subject::Helper(name) => Some(ProblemKind::Helper.fault(format!(
                     "{name} does not work on {place}: {reason}; see \"journalctl -u {name}\" there."
                 ))),

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use model::MachineId;
 use model::encoding::is_default;
 use model::volume::{State, VolumeRecord};
 use serde::{Deserialize, Serialize};
@@ -114,6 +115,12 @@ impl Stamp {
 }
 
 impl Custody {
+    /// Whether another machine has taken over the directory that `machine` holds. A record that is
+    /// behind the disk does not show that: it was restored from a backup.
+    pub fn is_superseded(self, record: &VolumeRecord, machine: &MachineId) -> bool {
+        record.machine != *machine && self.held.is_some_and(|held| !held.is_after(record))
+    }
+
     /// Whether the directory is inside an image, as for a replicated volume.
     pub fn has_image(self) -> bool {
         self.size.is_some()

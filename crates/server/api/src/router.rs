@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use api_types::v2::Role;
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
@@ -11,6 +12,7 @@ use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{MethodRouter, any, get};
 use members::Caller;
+use model::condition::Subject;
 
 use super::access::AccessRules;
 use super::error::{ApiError, naming_etcd};
@@ -146,7 +148,7 @@ async fn handle(
         return ApiError::denied(&denied).into_response();
     }
     let (mut parts, body) = request.into_parts();
-    let (_role, limit) = access.rule(&method, route_path);
+    let (role, limit) = access.rule(&method, route_path);
     if let Err(refusal) = reach::admit(&mut parts, limit).await {
         return refusal.into_response();
     }
@@ -168,6 +170,9 @@ async fn handle(
     };
     if !is_always_served && !(api.is_connected)() {
         return reword(ApiError::not_connected().into_response());
+    }
+    if let Some(refusal) = refuse_without_disk(&api, &method, path, role) {
+        return refusal.into_response();
     }
     let started = Instant::now();
     let mut response = if let Some(location) = clean_location(&request) {
@@ -191,6 +196,21 @@ async fn handle(
     }
     response.headers_mut().insert(header::SERVER, SERVER);
     response
+}
+
+/// Refuses a request that may change the records while the store runs from memory: a reboot would
+/// lose the change. `role` is the least role for the request.
+fn refuse_without_disk(api: &Api, method: &Method, path: &str, role: Role) -> Option<ApiError> {
+    let only_reads = method.is_safe() || (role == Role::Viewer && !path.starts_with(CLUSTER));
+    let runs_command = path.ends_with("/exec") && path.starts_with("/fleet/v2/units/");
+    if only_reads || runs_command {
+        return None;
+    }
+    let condition = api.registry.own_conditions().get(&Subject::StoreDisk)?;
+    Some(ApiError::new(
+        StatusCode::INSUFFICIENT_STORAGE,
+        condition.reason,
+    ))
 }
 
 /// Whether a name in the path contains `%2F`. fleet 1.0 treats that as a separator, and so finds no

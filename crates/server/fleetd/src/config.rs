@@ -1,14 +1,18 @@
 //! The configuration: fleet.conf and the `FLEET_*` variables of the environment.
 //!
 //! Files of fleet 1.0 work unchanged, with one difference: fleet 1.0 replaced invalid values by 0
-//! or false; this fleetd reports them with file, line and option, and does not start.
+//! or false; this fleetd reports them with file, line and option, and does not start. Only a
+//! machine that boots falls back on its last valid file.
 
+mod last_good;
 mod lint;
 mod load;
 mod options;
 mod parse;
 mod syntax;
 
+pub use last_good::load_for_start;
+pub(crate) use last_good::save_if_valid;
 pub use load::{ConfigError, InvalidValue, LoadedConfig, load, parse};
 pub use options::{Config, ConfigOption, OPTIONS};
 

@@ -29,7 +29,7 @@ use api::{Credentials, Listener};
 use machine_checks::Inspector;
 use members::{ClusterHandle, ClusterPort, OwnAddress};
 use model::Machine;
-use records::{RecordKind, Registry};
+use records::{OwnConditions, RecordKind, Registry};
 use systemd::{Systemd, Tools};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -37,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 use volumes::Volumes;
 
+pub(crate) use self::agent::ISOLATION_DELAY;
 use self::agent::release_stopped_units;
 use self::contents::AgentContents;
 use self::liveness::Liveness;
@@ -129,6 +130,8 @@ pub struct Daemon {
     resign: CancellationToken,
     components: Components,
     liveness: Arc<Liveness>,
+    /// See [`LeaveLimits::keeps_files`].
+    keeps_unit_files: bool,
 }
 
 /// The tasks of each component, which stop one after the other.
@@ -240,6 +243,7 @@ impl Daemon {
             resign: CancellationToken::new(),
             components,
             liveness: Arc::new(liveness),
+            keeps_unit_files: false,
         };
         // the shared state is complete; now start the tasks of each component
         daemon.start_etcd_monitor(&config);
@@ -296,6 +300,23 @@ impl Daemon {
         self.memberships.clone()
     }
 
+    /// Returns the results of this machine's checks.
+    pub(crate) fn conditions(&self) -> &OwnConditions {
+        self.registry.own_conditions()
+    }
+
+    /// Runs a further check now, at intervals, and whenever an operator asks for the status.
+    pub(crate) async fn add_check(&self, check: machine_checks::Check) {
+        if let Some(inspector) = &self.inspector {
+            inspector.add_check(check).await;
+        }
+    }
+
+    /// Makes [`stop`](Self::stop) leave the files of the units in place.
+    pub(crate) fn keep_unit_files(&mut self) {
+        self.keeps_unit_files = true;
+    }
+
     /// Returns the agent.
     pub fn agent(&self) -> &Arc<Agent> {
         &self.agent
@@ -346,6 +367,10 @@ impl Daemon {
             (Shutdown::MachineShutdown, Successors::None) => Some(LeaveLimits::of_last_machine()),
             (Shutdown::MachineShutdown, _) => Some(LeaveLimits::before_shutdown()),
         };
+        let limits = limits.map(|limits| LeaveLimits {
+            keeps_files: self.keeps_unit_files,
+            ..limits
+        });
         self.components.engine.stop().await;
         self.components.agent.stop().await;
         let may_leave = match (limits, &self.volumes) {

@@ -1,4 +1,5 @@
-//! Keeps the machine's lease while fleetd restarts, so that the cluster takes a restart for no failure.
+//! Keeps the machine's lease while fleetd restarts or stalls, so that the cluster takes neither for a
+//! failure of the machine.
 //!
 //! fleetd starts `fleet:lease.service`, which waits for its end. The service then does the two things that
 //! cannot wait, for up to [`MAX_ABSENCE`]: it renews the lease, and it sends snapshots to the replicas of
@@ -12,15 +13,19 @@
 //! | `renewal` | renews the lease, and extends what depends on it |
 //! | `handoff` | fleetd's side of the service |
 //! | `service` | the service |
+//! | `absence` | keeps the lease in fleetd's place, and tells the cluster |
+//! | `stall` | notices a fleetd that stands still |
 //! | `port` | answers replicas and other fronts on the cluster's port |
-//! | `replicas` | pauses the writers if no replica gets their writes |
+//! | `replicas` | pauses the writers if no replica gets their writes; ends them when the volume leaves |
 //! | `upgrade` | starts the service for a fleetd 1.5 |
 
+mod absence;
 mod handoff;
 mod port;
 mod renewal;
 mod replicas;
 mod service;
+mod stall;
 mod upgrade;
 
 use std::time::Duration;
@@ -32,3 +37,6 @@ pub use upgrade::prepare_upgrade;
 
 /// For how long the lease outlasts fleetd.
 pub const MAX_ABSENCE: Duration = Duration::from_secs(120);
+
+/// The time after which systemd restarts a service that hangs. The lease outlasts that.
+pub const WATCHDOG: Duration = Duration::from_secs(2);

@@ -25,6 +25,7 @@ pub mod paths;
 pub mod process;
 mod refusal;
 pub mod registry_connection;
+pub mod service_process;
 pub mod signals;
 pub mod sockets;
 pub mod store_transfer;

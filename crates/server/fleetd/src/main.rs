@@ -2,7 +2,7 @@
 
 use std::ffi::CStr;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use address::AddressFiles;
@@ -11,8 +11,9 @@ use fleetd::lock::MachineLock;
 use fleetd::machine::VERSION;
 use fleetd::paths::{self, Paths};
 use fleetd::process::Process;
+use fleetd::service_process::{self, run_with_clean_stop, with_watchdog};
 use fleetd::store_transfer::{self, Direction};
-use fleetd::{args, config, log};
+use fleetd::{args, config, lease, log};
 
 fn main() -> ExitCode {
     match args::parse(std::env::args()) {
@@ -30,13 +31,13 @@ fn main() -> ExitCode {
             }
         }
         Ok(args::Command::HoldAddress { directory, ip }) => {
-            return run_service(
-                c"fleet-address",
-                address::hold(AddressFiles::new(directory), ip),
-            );
+            let hold = |stop| address::hold(AddressFiles::new(directory), ip, stop);
+            return exit_code(run_with_clean_stop(c"fleet-address", hold));
         }
         Ok(args::Command::ServeNames { directory, role }) => {
-            return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
+            let files = NameFiles::new(directory);
+            let serve = |stop| dns::serve(&files, role, stop);
+            return exit_code(run_with_clean_stop(c"fleet-names", serve));
         }
         Ok(args::Command::GuardFront(directory)) => {
             return run_service(
@@ -45,19 +46,20 @@ fn main() -> ExitCode {
             );
         }
         Ok(args::Command::GuardLease(runtime_units, drop_ins)) => {
-            let files = fence_guard::GuardFiles {
+            let guard = fence_guard::serve(fence_guard::GuardFiles {
                 runtime_units,
                 drop_ins,
-            };
-            return run_service(c"fleet-fence", fence_guard::serve(files));
+            });
+            return run_service(c"fleet-fence", with_watchdog(fence_guard::WATCHDOG, guard));
         }
         Ok(args::Command::KeepLease) => {
             log::start(0);
-            return run_service(c"fleet-lease", fleetd::lease::serve());
+            let serve = |stop| with_watchdog(lease::WATCHDOG, lease::serve(stop));
+            return exit_code(run_with_clean_stop(c"fleet-lease", serve));
         }
         Ok(args::Command::PrepareUpgrade) => {
             return run_service(c"fleet-upgrade", async {
-                fleetd::lease::prepare_upgrade()
+                lease::prepare_upgrade()
                     .await
                     .map_err(std::io::Error::other)
             });
@@ -69,13 +71,17 @@ fn main() -> ExitCode {
             return run_service(c"fleet-stop", systemd::own_services::stop_for_removal());
         }
         Ok(args::Command::RunTask { socket, wrapper }) => {
-            if let Err(error) = run_task(&socket, wrapper) {
+            service_process::rename(c"fleet-task");
+            if let Err(error) = os::program::run_task(&socket, wrapper) {
                 // the journal keeps only warnings and errors of a task
                 eprintln!("<3>{error}");
                 return ExitCode::FAILURE;
             }
         }
-        Ok(args::Command::Volume(arguments)) => return volumes::task::main(&arguments),
+        Ok(args::Command::Volume(arguments)) => {
+            service_process::rename(c"fleet-volume");
+            return volumes::task::main(&arguments);
+        }
         Ok(args::Command::LinkRelay { directory, is_up }) => {
             let files = NameFiles::new(directory);
             return run_service(c"fleet-names", async {
@@ -133,28 +139,19 @@ fn copy_store(config_argument: Option<PathBuf>, direction: Direction) -> anyhow:
     Ok(writeln!(std::io::stdout(), "{outcome}")?)
 }
 
-/// Runs one of the services that work without fleetd, until systemd stops the process. `name` tells it
-/// from fleetd in lists of processes.
 fn run_service(name: &CStr, service: impl Future<Output = std::io::Result<()>>) -> ExitCode {
-    let run = || {
-        nix::sys::prctl::set_name(name)?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        runtime.block_on(service)
-    };
-    match run() {
+    exit_code(service_process::run(name, service))
+}
+
+/// Prints the error of a service, if there is one.
+fn exit_code(result: std::io::Result<()>) -> ExitCode {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
             ExitCode::FAILURE
         }
     }
-}
-
-fn run_task(socket: &Path, wrapper: Vec<String>) -> std::io::Result<()> {
-    nix::sys::prctl::set_name(c"fleet-task")?;
-    os::program::run_task(socket, wrapper)
 }
 
 /// Logs an error, or prints it if it occurred before the log was started.
@@ -168,7 +165,7 @@ fn report(error: &anyhow::Error) {
 
 fn run(config_argument: Option<PathBuf>) -> anyhow::Result<()> {
     let config_file = config_argument.or_else(args::default_config_file);
-    let mut loaded = config::load(config_file.as_deref(), std::env::vars())?;
+    let mut loaded = config::load_for_start(config_file.as_deref())?;
     let paths = Paths::resolve(&mut loaded.config, paths::from_environment)?;
     let log_level = log::start(loaded.config.verbosity);
     // these texts are those of fleet 1.0

@@ -5,53 +5,45 @@
 //! cloned from a member has the identity of that member, its *original*, and must stay out of the
 //! cluster. Variables such as `_watchdog` keep a background task alive until they are dropped.
 
+mod boot;
+mod config_check;
+mod connect;
+mod port;
 mod restart;
 mod stop;
 
-use std::convert::Infallible;
 use std::io::Write;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent::Directories;
 use anyhow::Context;
 use api::Listener;
-use futures_util::FutureExt;
-use futures_util::future::maybe_done;
 use identity::MachineIdentity;
-use members::{
-    ClusterHandle, CurrentIdentity, RemoteMembers, StoreServices, ThisMember, memory,
-    repair_identity,
-};
+use members::{ClusterHandle, CurrentIdentity, RemoteMembers, ThisMember, memory, repair_identity};
+use model::condition::Subject;
 use model::{Machine, MachineId};
 use records::Registry;
-use systemd::{Bus, DbusSystemd, ShutdownInhibitor, Tools};
+use systemd::{Bus, DbusSystemd, OwnJob, ShutdownInhibitor, Tools};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::stop::{Servers, requested_shutdown, stop, wait_for_machine_shutdown};
+use self::connect::Connection;
+use self::stop::{Servers, own_job, stop, stop_in_shutdown, wait_for_machine_shutdown};
 use crate::config::{self, Config, LoadedConfig};
 use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
-use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options, missing_copy};
+use crate::embedded_store::{EmbeddedStore, StoreError, missing_copy};
 use crate::log::LogLevel;
 use crate::machine::MachineFacts;
-use crate::mesh;
 use crate::network_changes::{NetworkChanges, choose_addresses};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
-use crate::{dns, kept_out, notify, own_services, registry_connection, sockets};
+use crate::{dns, kept_out, mesh, notify, sockets};
 
 /// Interval between checks whether the machine-id has changed.
 const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Before this machine votes, it waits up to this long to hear whether the cluster was recovered
-/// without it. After a power failure, the other members are still booting, too.
-const BOOT_PATIENCE: Duration = Duration::from_secs(10);
-/// The same wait after a restart of fleetd, when running units need the records soon.
-const RESTART_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What stays the same when the configuration is reloaded.
 pub struct Process {
@@ -61,15 +53,6 @@ pub struct Process {
     pub log_level: LogLevel,
     /// The paths that no option sets.
     pub paths: Paths,
-}
-
-/// The connection to the registry, and the tasks that begin with it.
-struct Connection {
-    registry: Registry,
-    store: Option<EmbeddedStore>,
-    /// Renews the lease of the previous fleetd while this one starts.
-    early_renewal: AbortOnDropHandle<()>,
-    _mesh: Option<AbortOnDropHandle<Infallible>>,
 }
 
 impl Process {
@@ -85,7 +68,15 @@ impl Process {
     /// The machine-id, the directories, systemd, the sockets or the embedded store cannot be used.
     pub async fn run(self, loaded: LoadedConfig) -> anyhow::Result<()> {
         loaded.log_warnings();
-        let mut config = loaded.config;
+        self.begin_attempt();
+        let ended = Box::pin(self.run_with(loaded.config.clone())).await;
+        if ended.is_err() {
+            self.start_alone_if_due(&loaded.config).await;
+        }
+        ended
+    }
+
+    async fn run_with(&self, mut config: Config) -> anyhow::Result<()> {
         let mut signals = Signals::new()?;
         let liveness = watch::Sender::new(None);
         let _watchdog =
@@ -106,7 +97,7 @@ impl Process {
         repair_identity(identity, store_dir, &machine_id)
             .await
             .context("using the machine's identity")?;
-        let member = self.open_member(&config, &machine_id).await?;
+        let (member, port_problem) = self.open_member(&config, &machine_id).await?;
         let listeners = sockets::listeners(&self.paths.api_socket).await?;
         if let Some(member) = &member {
             choose_addresses(member, &config, &mut machine, &self.paths.machine_facts());
@@ -115,6 +106,7 @@ impl Process {
             }
             if let Some(original) = member.connector.instances().original() {
                 // both have the same WireGuard key, so the clone would get the original's packets
+                self.end_boot();
                 mesh::disconnect(self.paths.directories.network).await;
                 return kept_out::run(member, &machine_id, &original, &listeners, &mut signals)
                     .await;
@@ -150,7 +142,14 @@ impl Process {
             early_renewal,
             _mesh,
         } = tokio::select! {
-            connected = connection => connected?,
+            connected = connection => match connected {
+                Ok(connection) => connection,
+                Err(error) => {
+                    missing_copy::explain_failure(&error, &listeners).await;
+                    return Err(error);
+                }
+            },
+            never = self.start_alone_in_time(&config) => match never {},
             stopped = missing_copy::explain(&config.store_dir, &listeners, &mut signals), if embedded_store => return Ok(stopped?),
             () = found_original(member.as_ref()), if embedded_store => return Ok(()),
         };
@@ -158,6 +157,14 @@ impl Process {
         // 3. Start the daemon. The DNS tasks outlive it, because services resolve names until they
         // have stopped.
         let dns_tasks = TaskGroup::default();
+        let conditions = registry.own_conditions();
+        let store_check = store
+            .as_ref()
+            .map(|store| store.report_remedies(conditions));
+        conditions.set_failure(
+            Subject::Helper("fleet.service".to_owned()),
+            port_problem.clone(),
+        );
         let (daemon, systemd) = self
             .start_daemon(
                 &config,
@@ -168,6 +175,14 @@ impl Process {
                 listeners,
             )
             .await?;
+        self.end_boot();
+        self.save_config();
+        for check in store_check
+            .into_iter()
+            .chain([self.config_check(conditions)])
+        {
+            daemon.add_check(check).await;
+        }
         // the service that renews the lease during a restart must run before fleetd ends
         let restart =
             self.prepare_restart(&daemon, &config, &machine, store.is_some(), early_renewal);
@@ -179,14 +194,20 @@ impl Process {
         liveness.send_replace(Some(daemon.liveness_check()));
 
         // 4. Run until there is a cause to stop.
+        let config_at_start = config.clone();
         tokio::select! {
             () = self.handle_changes(&mut signals, &mut network, &mut config, machine, &daemon, servers.member.as_ref()) => {
                 notify::stopping();
-                let shutdown = requested_shutdown(&systemd).await;
-                if shutdown == Shutdown::KeepUnits {
-                    servers.restart.begin(servers.store.as_ref(), &registry).await;
+                match own_job(&systemd).await {
+                    OwnJob::Restart => {
+                        servers.restart.begin(servers.store.as_ref(), &registry).await;
+                        stop(daemon, servers, Shutdown::KeepUnits).await?;
+                    }
+                    OwnJob::Stop => stop(daemon, servers, Shutdown::HandOver).await?,
+                    OwnJob::Shutdown => {
+                        stop_in_shutdown(daemon, servers, Shutdown::HandOver, &systemd).await?;
+                    }
                 }
-                stop(daemon, servers, shutdown).await?;
             }
             error = store_end(servers.store.as_ref()) => {
                 if error.discards_records() {
@@ -196,6 +217,9 @@ impl Process {
                 }
                 // systemd restarts fleetd
                 notify::stopping();
+                if servers.is_only_machine() {
+                    servers.restart.begin(None, &registry).await;
+                }
                 // ignore the result, which would only repeat the store's failure
                 _ = stop(daemon, servers, Shutdown::KeepUnits).await;
                 if error.discards_records() {
@@ -207,93 +231,22 @@ impl Process {
                 notify::stopping();
                 stop(daemon, servers, Shutdown::HandOver).await?;
             }
+            () = self.port_is_free(&config_at_start, &machine_id), if port_problem.is_some() => {
+                servers.restart.begin(None, &registry).await;
+                stop(daemon, servers, Shutdown::KeepUnits).await?;
+                anyhow::bail!("the cluster's port can be opened now: restarting, units keep running");
+            }
             () = machine_id_changed(&machine_id) => {
                 tracing::info!("machine-id changed: restarting");
                 stop(daemon, servers, Shutdown::KeepUnits).await?;
             }
             inhibitor = ShutdownInhibitor::wait_for_shutdown() => {
                 tracing::info!("machine shuts down: handing over its units");
-                stop(daemon, servers, Shutdown::MachineShutdown).await?;
+                stop_in_shutdown(daemon, servers, Shutdown::MachineShutdown, &systemd).await?;
                 wait_for_machine_shutdown(&mut signals, inhibitor).await;
             }
         }
         Ok(())
-    }
-
-    /// Whether fleetd has not run since the machine booted.
-    fn is_first_start(&self) -> bool {
-        // the agent creates the directory, and a reboot deletes it
-        !self.paths.directories.marks.exists()
-    }
-
-    /// Joins the network, connects to the records, and renews the lease of the previous fleetd.
-    #[boxed::future]
-    async fn connect(
-        &self,
-        config: &Config,
-        machine: &Machine,
-        member: Option<&ThisMember>,
-        embedded_store: bool,
-    ) -> anyhow::Result<Connection> {
-        let mesh = async {
-            own_services::upgrade(config, &self.paths).await;
-            mesh::follow(&self.paths.directories, &machine.id, member).await
-        };
-        let mut mesh = pin!(maybe_done(mesh));
-        // After a boot, the store may need the network, so the mesh comes first. After a restart
-        // the network is up already, and both run at once: the lease could expire while systemd is
-        // busy.
-        if self.is_first_start() {
-            mesh.as_mut().await;
-        }
-        let connect = async {
-            let store = if embedded_store {
-                Some(self.start_store(config, machine, member).await?)
-            } else {
-                None
-            };
-            let registry = registry_connection::connect(config, store.as_ref()).await?;
-            let early_renewal = self.renew_inherited_lease(&registry, machine);
-            anyhow::Ok((early_renewal, registry, store))
-        };
-        let ((early_renewal, registry, store), ()) =
-            tokio::try_join!(connect, mesh.as_mut().map(Ok))?;
-        Ok(Connection {
-            registry,
-            store,
-            early_renewal,
-            _mesh: mesh.take_output().flatten(),
-        })
-    }
-
-    /// Opens the store. With an identity, it replicates the records with the other members.
-    async fn start_store(
-        &self,
-        config: &Config,
-        machine: &Machine,
-        member: Option<&ThisMember>,
-    ) -> anyhow::Result<EmbeddedStore> {
-        let cluster = member.map(|member| {
-            let patience = if self.is_first_start() {
-                BOOT_PATIENCE
-            } else {
-                RESTART_PATIENCE
-            };
-            cluster_options(member, &machine.id, config.store_voters, patience)
-        });
-        let socket = &self.paths.store_socket;
-        let embedded_store = EmbeddedStore::start(config, &machine.id, socket, cluster).await?;
-        if let Some(member) = member {
-            let store = embedded_store.store();
-            member.port.serve_store(StoreServices {
-                etcd: store.public_service(),
-                all_keys: store.service(),
-                peers: store.peer_service(),
-            });
-            embedded_store.follow_addresses(member, &machine.id);
-            embedded_store.back_up_new_authorities(member.access_list.subscribe());
-        }
-        Ok(embedded_store)
     }
 
     async fn start_daemon(
@@ -382,7 +335,9 @@ impl Process {
                             );
                         }
                         daemon.reload(machine.clone(), config.agent_ttl);
+                        self.save_config();
                     }
+                    self.config_check(daemon.conditions())().await;
                 }
                 Signal::DumpState => {
                     // fleet 1.0 prints to standard output as well

@@ -36,6 +36,14 @@ pub async fn connect(
     Ok(registry)
 }
 
+/// Creates a registry client whose requests all fail.
+pub(crate) async fn unreachable() -> anyhow::Result<Registry> {
+    let store = store::Store::in_memory().await?;
+    store.close().await?;
+    let channel = Channel::Custom(store.service());
+    Ok(Registry::from_channel(channel, "/", MIN_STORE_TIMEOUT).await?)
+}
+
 /// Returns how to reach an external etcd.
 pub(crate) fn etcd_options(config: &Config) -> Options {
     Options {

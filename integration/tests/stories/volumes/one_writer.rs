@@ -135,10 +135,12 @@ fn no_process_writes_on_a_machine_that_has_lost_the_volume() -> Result<()> {
 
 #[test]
 fn a_volume_is_closed_without_a_lease_and_opens_again() -> Result<()> {
-    run_story("reopen", 1, Backing::EmbeddedStore, |cluster| {
+    // m1 has the only vote, so the lease service cannot renew the lease
+    run_story("reopen", 2, Backing::EmbeddedStore, |cluster| {
         let m1 = cluster.machine("m1")?;
         std::fs::write(m1.shared_storage().join("ledger.py"), super::LEDGER)?;
-        cluster.start("orders.service", &super::ledger_unit(REPLICATE))?;
+        let on_m1 = format!("{REPLICATE}\nMachineID={}", m1.id());
+        cluster.start("orders.service", &super::ledger_unit(&on_m1))?;
         wait_for_start(cluster, "orders", 1)?;
         let process = m1.main_pid("orders.service")?;
         m1.freeze("fleetd")?;

@@ -12,7 +12,7 @@ use crate::support::{
 use crate::upgrades::{install, present, run};
 
 /// Starts the ledger on m2, beside a plain unit.
-fn start_application(cluster: &Cluster) -> Result<RunningUnits> {
+pub(super) fn start_application(cluster: &Cluster) -> Result<RunningUnits> {
     cluster.ensure_certificates()?;
     start_ledger(cluster, "orders", REPLICATE)?;
     let beside = format!("{SLEEP}[X-Fleet]\nMachineOf=orders.service\n");
@@ -23,7 +23,7 @@ fn start_application(cluster: &Cluster) -> Result<RunningUnits> {
 }
 
 /// Checks that the same processes run, that the ledger writes, and that the replicas follow it.
-fn ensure_continues(cluster: &Cluster, before: &RunningUnits) -> Result<()> {
+pub(super) fn ensure_continues(cluster: &Cluster, before: &RunningUnits) -> Result<()> {
     cluster.wait_for_members(cluster.lab.machines().len())?;
     wait_for_start(cluster, "orders", 1)?;
     cluster.wait_for_replicas("orders")?;
@@ -31,7 +31,7 @@ fn ensure_continues(cluster: &Cluster, before: &RunningUnits) -> Result<()> {
     ensure_undisturbed(cluster, before)
 }
 
-fn status(cluster: &Cluster) -> Result<String> {
+pub(super) fn status(cluster: &Cluster) -> Result<String> {
     let output = cluster.try_fleetctl("cluster status")?;
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -44,8 +44,16 @@ pub(super) fn wait_until_paused(holder: &Machine, unit: &str) -> Result<()> {
     .map(drop)
 }
 
+pub(super) fn wait_until_ended(holder: &Machine, unit: &str) -> Result<()> {
+    wait_for(&format!("the end of {unit}"), TIMEOUT, || {
+        let pid = holder.property(unit, "MainPID")?;
+        ensure!(pid == "0", "it is process {pid}");
+        Ok(())
+    })
+}
+
 /// Restarts fleetd with a mistake in its configuration.
-fn break_fleetd(machine: &Machine) -> Result<()> {
+pub(super) fn break_fleetd(machine: &Machine) -> Result<()> {
     let script =
         "cp /etc/fleet/fleet.conf /root/good.conf; echo agent_ttl=soon >>/etc/fleet/fleet.conf
         ! systemctl restart fleet";
@@ -189,7 +197,7 @@ fn a_fleetd_that_never_returns_costs_no_write() -> Result<()> {
             start.machine != "m2" && start.missing == [0, 0],
             "{start:?}"
         );
-        wait_until_paused(holder, "orders")
+        wait_until_ended(holder, "orders")
     })
 }
 

@@ -13,6 +13,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{self, Stdio};
 
@@ -141,8 +142,7 @@ impl Task {
         let socket = TaskSocket::bind(&id, service.clone(), self.peer)?;
         let (own_ends, task_ends) = pipes()?;
 
-        // this waits until all processes of the service have ended
-        let mut command = crate::command!("systemd-run", "--quiet", "--collect", "--wait");
+        let mut command = crate::command!("systemd-run", "--quiet", "--collect", waiting_option());
         command.arg(format!("--unit={service}")).args(self.options);
         command.arg("--").arg(own_program()).arg("run-task");
         command.arg(socket.path()).stdout(Stdio::piped());
@@ -161,6 +161,17 @@ impl Task {
         child.stderr = Some(ChildStderr::from_std(process::ChildStderr::from(errors))?);
         let process = Process::new(self.request.program_name(), child)?;
         Ok(process.with_status_from(socket.serve(self.request, task_ends, launcher)))
+    }
+}
+
+/// Returns the option with which systemd-run waits until all processes of the service have ended.
+///
+/// `--wait` needs D-Bus, which a shutdown may have stopped. The start job of a one-shot service
+/// lasts as long, but systemd would count the boot as unfinished meanwhile.
+fn waiting_option() -> &'static str {
+    match UnixStream::connect("/run/dbus/system_bus_socket") {
+        Ok(_) => "--wait",
+        Err(_) => "--service-type=oneshot",
     }
 }
 

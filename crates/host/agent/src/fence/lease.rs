@@ -148,7 +148,10 @@ impl Fence {
         let must_reload = !is_loaded || (is_active && self.state.lock().is_guard_outdated);
         if must_reload {
             self.systemd.reload().await.map_err(failed)?;
-            self.systemd.try_restart(&service).await.map_err(failed)?;
+            if is_active {
+                // the guard refuses a restart, and systemd starts it again after a signal
+                self.systemd.kill(&service).await.map_err(failed)?;
+            }
         }
         self.state.lock().is_guard_outdated = false;
         if is_active && !must_reload {

@@ -21,8 +21,10 @@ impl Directories {
 pub(super) fn guard_service(tokens: &Path, drop_ins: &Path) -> Definition {
     let [program, tokens, drop_ins] = [&own_program(), tokens, drop_ins].map(escape_specifiers);
     let text = format!(
-        "{}ExecStart={program} guard-lease {tokens} {drop_ins}\n",
-        fence_guard::UNIT_FILE
+        "{}ExecStart={program} guard-lease {tokens} {drop_ins}\n\
+         ExecStopPost=-/bin/sh -c {} last-resort {tokens}\n",
+        fence_guard::UNIT_FILE,
+        unitfile::quote_argument(fence_guard::LAST_RESORT)
     );
     Definition {
         service: FENCE,

@@ -61,7 +61,8 @@ struct Attempt {
 /// The replica as this machine has last written it to the records.
 #[derive(PartialEq)]
 struct Published {
-    membership_generation: i64,
+    /// The revision of the machine's registration. The record may be gone after another one.
+    registration: i64,
     replica: Option<Replica>,
 }
 
@@ -328,7 +329,7 @@ impl Pulling {
             ..replica
         });
         let wanted = Some(Published {
-            membership_generation: membership.generation,
+            registration: membership.revision,
             replica: significant,
         });
         let record_may_exist = self.copied != Copied::Nothing || self.published.is_some();

@@ -15,6 +15,13 @@ use crate::requirements::PortRange;
 pub enum Subject {
     /// The store works for the machine: its watches are current, and its writes succeed.
     Store,
+    /// The store of a cluster's only machine is on its disk, and not in memory. Only a machine on
+    /// which that is false publishes this and the next two subjects.
+    StoreDisk,
+    /// The machine's store has not been replaced by its spare copy.
+    StoreFile,
+    /// fleetd can start with the machine's `fleet.conf`.
+    Configuration,
     /// The machine may become the leader. Only a machine that may not publishes this.
     Engine,
     /// The machine can execute this program, given by its path or by a name in systemd's search path.
@@ -60,6 +67,9 @@ impl Subject {
     pub fn describe(&self) -> String {
         match self {
             Subject::Store => "the store".to_owned(),
+            Subject::StoreDisk => "the disk of the store".to_owned(),
+            Subject::StoreFile => "the file of the store".to_owned(),
+            Subject::Configuration => "fleet.conf".to_owned(),
             Subject::Engine => "the engine".to_owned(),
             Subject::Writable(path) => format!("write access to {path}"),
             Subject::Program(name) => format!("the program {name}"),
@@ -125,6 +135,9 @@ impl Subject {
     fn parse(text: &str) -> Option<Subject> {
         Some(match text.split_once(':').unwrap_or((text, "")) {
             ("store", "") => Subject::Store,
+            ("store-disk", "") => Subject::StoreDisk,
+            ("store-file", "") => Subject::StoreFile,
+            ("configuration", "") => Subject::Configuration,
             ("engine", "") => Subject::Engine,
             ("listeners", "") => Subject::Listeners,
             (_, "") => return None,
@@ -169,6 +182,9 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Subject::Store => f.write_str("store"),
+            Subject::StoreDisk => f.write_str("store-disk"),
+            Subject::StoreFile => f.write_str("store-file"),
+            Subject::Configuration => f.write_str("configuration"),
             Subject::Engine => f.write_str("engine"),
             Subject::Writable(path) => write!(f, "writable:{path}"),
             Subject::Program(name) => write!(f, "program:{name}"),

@@ -56,6 +56,29 @@ pub enum ConfigError {
     InvalidValues(Vec<InvalidValue>),
 }
 
+impl ConfigError {
+    /// Says where the configuration is wrong. It quotes nothing, because a value may be a secret.
+    pub(crate) fn place(&self) -> String {
+        match self {
+            ConfigError::Unreadable { path, .. } | ConfigError::Directory(path) => {
+                format!("{} cannot be read", path.display())
+            }
+            ConfigError::Syntax { path, line, .. } => {
+                format!("{}:{line} is not an option", path.display())
+            }
+            ConfigError::InvalidValues(values) => {
+                let places = values
+                    .iter()
+                    .map(|value| format!("{} ({})", value.option, value.origin));
+                format!(
+                    "the value of {} is invalid",
+                    Vec::from_iter(places).join(", ")
+                )
+            }
+        }
+    }
+}
+
 /// An option with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{origin}: option {option}: invalid value {value:?}: {problem}")]
@@ -114,7 +137,7 @@ pub fn parse(
     }
 }
 
-fn read_file(path: &Path) -> Result<String, ConfigError> {
+pub(super) fn read_file(path: &Path) -> Result<String, ConfigError> {
     if path.is_dir() {
         return Err(ConfigError::Directory(path.into()));
     }

@@ -16,7 +16,7 @@ use super::membership::{MembershipReceiver, membership_changed, next_membership}
 
 /// How long the records may be out of reach before the machine starts units without them. The network
 /// may come up later than fleetd.
-const ISOLATION_DELAY: Duration = Duration::from_secs(20);
+pub(crate) const ISOLATION_DELAY: Duration = Duration::from_secs(20);
 
 /// How long those starts may go on after the machine has joined. The agent takes over what is left, so
 /// a start that waits for the schedule cannot keep the machine from following it.

@@ -103,6 +103,7 @@ impl MembershipKeeper {
                 never = log_missed_renewals(&membership) => match never {},
                 () = membership.registration_overwritten() => {
                     tracing::warn!("registration was overwritten: joining again, units keep running");
+                    self.membership.send_replace(None);
                 }
                 () = self.registry.required_epoch_after(membership.machine.min_epoch) => {
                     tracing::warn!(

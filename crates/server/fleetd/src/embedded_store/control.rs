@@ -40,7 +40,7 @@ impl EmbeddedStore {
     pub fn control(&self) -> impl StoreControl + 'static {
         Control {
             store: self.store.clone(),
-            dir: self.dir.clone(),
+            dir: self.places.disk.clone(),
             max_copies: self.max_copies,
             has_new_records: self.has_new_records.clone(),
             backup_file: Mutex::default(),

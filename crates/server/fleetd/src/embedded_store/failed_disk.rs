@@ -32,7 +32,7 @@ pub(super) async fn wait_until_writable(dir: &Path, error: &Arc<store::Error>) {
 }
 
 /// A directory that was removed counts as writable: the next start creates it.
-async fn is_writable(dir: &Path) -> bool {
+pub(super) async fn is_writable(dir: &Path) -> bool {
     let dir = dir.to_owned();
     let write = move || {
         let mut file = tempfile::tempfile_in(dir)?;

@@ -1,4 +1,4 @@
-//! Tells clients what to do while this machine has no store, and no member admits it.
+//! Tells clients what to do while this machine has no store that it can open, and no member admits it.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::Listener;
 use axum::http::StatusCode;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::previous_records;
 use crate::signals::Signals;
@@ -14,6 +14,9 @@ use crate::{notify, refusal};
 
 /// The time for which requests wait instead. A member usually admits this machine within a second.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// For how long a fleetd that cannot start answers requests.
+const ANSWER_TIME: Duration = Duration::from_millis(300);
 
 /// Refuses requests with an explanation if the store in `dir` is still missing after [`PATIENCE`], until
 /// a signal stops fleetd. The caller drops the future when the store has started.
@@ -49,6 +52,13 @@ pub(crate) async fn explain(
         failed = refusal::serve(listeners, status_of, message) => match failed? {},
         () = signals.stop() => Ok(()),
     }
+}
+
+/// Answers the waiting requests with the reason why the store does not start. Their clients would
+/// otherwise wait through one restart of fleetd after the other.
+pub(crate) async fn explain_failure(error: &anyhow::Error, listeners: &[Listener]) {
+    let message = format!("fleetd cannot start: {error:#}");
+    let _ = timeout(ANSWER_TIME, refusal::serve(listeners, status_of, message)).await;
 }
 
 /// Returns the status with which a request is refused. After a 503, clients retry, and fleetctl

@@ -11,10 +11,12 @@ mod failed_disk;
 mod last_leader;
 mod members;
 pub(crate) mod missing_copy;
+mod only_machine;
 mod removal;
 mod summary;
 
 pub use members::cluster_options;
+pub use only_machine::Members;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use store::{ClusterOptions, Options, Store};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::only_machine::Places;
 use crate::config::Config;
 use crate::sockets;
 
@@ -35,7 +38,8 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The running store and its socket.
 pub struct EmbeddedStore {
     store: Store,
-    dir: PathBuf,
+    places: Places,
+    members: Members,
     /// The number of members with a copy in a large cluster.
     max_copies: usize,
     initial_revision: i64,
@@ -65,6 +69,9 @@ pub enum StoreError {
     /// The store has stopped, for example because the disk is full.
     #[error("the embedded store failed")]
     Failed(#[source] Arc<store::Error>),
+    /// The store has run from memory, and its disk has space again.
+    #[error("the disk of the embedded store has space again: restarting, units keep running")]
+    DiskIsBack,
     /// The records were restored from a backup, or recovered.
     #[error("the cluster has a new store: restarting, units keep running")]
     NewRecords,
@@ -98,7 +105,7 @@ impl EmbeddedStore {
     /// Opens the store and its socket for `etcdctl`. `cluster` tells how to reach the other members,
     /// if there may be any.
     ///
-    /// A damaged store is replaced by a copy of another member's.
+    /// A damaged store is replaced by a copy of another member's, or by its spare.
     ///
     /// # Errors
     /// The data cannot be read.
@@ -108,12 +115,17 @@ impl EmbeddedStore {
         machine: &MachineId,
         socket: &Path,
         cluster: Option<ClusterOptions>,
+        members: Members,
     ) -> Result<Self, StoreError> {
         let has_others = cluster
             .as_ref()
             .is_some_and(|cluster| !cluster.join.is_empty());
+        let places = Places {
+            disk: config.store_dir.clone(),
+            memory: socket.with_file_name("store-in-memory"),
+        };
         let options = Options {
-            dir: config.store_dir.clone(),
+            dir: places.choose(&members).await,
             name: machine.to_string(),
             client_urls: vec![format!("unix://{}", socket.display())],
             quota_bytes: config.store_quota_bytes,
@@ -127,6 +139,18 @@ impl EmbeddedStore {
         let previous_records = previous_records(&dir);
         last_leader::inherit(&dir);
         let store = match Store::open(options.clone()).await {
+            Err(error @ store::Error::Damaged { .. })
+                if members.is_only_machine()
+                    && store::spare::replace_with_spare(&dir).map_err(unusable)? =>
+            {
+                tracing::error!(%error, "continuing with the spare copy of the cluster's store");
+                // a damaged copy in memory must not hide the spare
+                let _ = os::file::remove_all(&places.memory);
+                let dir = places.choose(&members).await;
+                Store::open(Options { dir, ..options })
+                    .await
+                    .map_err(unusable)?
+            }
             Err(error @ store::Error::Damaged { .. }) if has_others => {
                 tracing::error!(%error, "copying the cluster's store from another member");
                 EmbeddedStore::discard_records(&dir)?;
@@ -152,11 +176,18 @@ impl EmbeddedStore {
         tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
         let removal = removal::follow(store.clone(), dir.clone());
         tokio::spawn(closing.clone().run_until_cancelled_owned(removal));
+        if places.is_in_memory() {
+            tracing::error!(dir = %dir.display(), "the disk takes no writes: the embedded store runs from memory");
+        } else {
+            let spare = only_machine::keep_spare(store.clone(), dir, members.clone());
+            tokio::spawn(closing.clone().run_until_cancelled_owned(spare));
+        }
         serve_etcdctl(&store, socket, &closing).await;
         tokio::spawn(log_quota(store.clone()));
         Ok(EmbeddedStore {
             store,
-            dir,
+            places,
+            members,
             max_copies: store::wanted_copies(config.store_voters),
             initial_revision,
             closing,
@@ -184,6 +215,7 @@ impl EmbeddedStore {
         tokio::select! {
             () = self.has_new_records.cancelled() => StoreError::NewRecords,
             error = self.failed() => error,
+            () = self.places.wait_for_room(), if self.places.is_in_memory() => StoreError::DiskIsBack,
             cluster = self.store.left_behind() => if cluster.is_open {
                 StoreError::LeftBehind(cluster.address)
             } else {
@@ -197,7 +229,11 @@ impl EmbeddedStore {
             return std::future::pending().await;
         };
         if matches!(*error, store::Error::File { .. }) {
-            failed_disk::wait_until_writable(&self.dir, &error).await;
+            // the only machine restarts at once, with its store in memory
+            let may_leave_disk = self.is_only_machine() && !self.places.is_in_memory();
+            if !(may_leave_disk && self.places.leave_full_disk().await) {
+                failed_disk::wait_until_writable(&self.places.disk, &error).await;
+            }
         }
         StoreError::Failed(error)
     }

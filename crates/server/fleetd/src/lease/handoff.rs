@@ -3,22 +3,34 @@
 //! That service renews the machine's lease while fleetd restarts. One file controls it: the service
 //! takes over when fleetd's lock on the file ends. It exits when the file is replaced (it is
 //! *relieved* by the next fleetd) or deleted (it is *dismissed*).
+//!
+//! Each of the two watches the other. fleetd touches the file to show that it does not stand still,
+//! and the service has a lock to show that it runs.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
+use address::AddressFiles;
 use dns::NameFiles;
 use fence_guard::GuardFiles;
 use front::RouteKeeper;
+use members::{CurrentAccessList, RemoteMembers};
 use model::own_service::LEASE;
 use model::{Machine, MachineId};
 use os::program::own_program;
+use records::Registry;
 use serde::{Deserialize, Serialize};
 use systemd::own_services::{start_transient, systemctl};
+use tokio::time::sleep;
 
+use super::renewal::Grants;
 use crate::config::Config;
 use crate::paths::Paths;
 use crate::registry_connection::etcd_options;
@@ -29,11 +41,26 @@ pub(super) const PATH: &str = "/run/fleet/lease.json";
 /// A link to the program of the latest fleetd, which an upgrade may have moved.
 const PROGRAM: &str = "/run/fleet/fleetd";
 
+/// The file that the service locks while it runs.
+const PRESENCE_LOCK: &str = "/run/fleet/lease.lock";
+
+/// How often fleetd touches the file with the [`Handoff`].
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// For how long fleetd leaves it to systemd to start the service.
+const START_TIME: Duration = Duration::from_secs(2);
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The service is as urgent and as confined as fleetd. systemd 239 must know each property.
-const PROPERTIES: [&str; 20] = [
+const PROPERTIES: [&str; 23] = [
     "Description=Keeps this machine's fleet lease while fleetd restarts",
     "After=network.target dbus.service",
+    // so fleetd stops before D-Bus, even with a `fleet.service` that does not say so
+    "Before=fleet.service",
     "StartLimitIntervalSec=0",
+    "NotifyAccess=main",
+    "LimitCORE=0",
     "Restart=on-failure",
     "RestartSec=200ms",
     "Nice=-10",
@@ -78,6 +105,12 @@ pub(crate) struct Handoff {
     /// Whether the fence guard is that of 1.5, which cannot pause the writers of a volume.
     #[serde(default)]
     pub(crate) has_earlier_guard: bool,
+    /// Whether fleetd touches the file. Releases before 1.7.0 do not.
+    #[serde(default)]
+    pub(crate) has_heartbeat: bool,
+    /// Whether the machine has no certificate. An identity that is lost later does not set this.
+    #[serde(default)]
+    pub(crate) lacks_identity: bool,
 }
 
 impl Handoff {
@@ -108,7 +141,41 @@ impl Handoff {
                 .map(|names| names.path().to_owned()),
             own_addresses: machine.own_addresses.clone(),
             has_earlier_guard: false,
+            has_heartbeat: true,
+            lacks_identity: !paths.identity.exists(),
         }
+    }
+
+    pub(super) fn grants(&self) -> Grants {
+        Grants {
+            guard: GuardFiles {
+                runtime_units: self.runtime_units.clone(),
+                drop_ins: self.drop_ins.clone(),
+            },
+            addresses: AddressFiles::new(&self.addresses),
+            uptime: Arc::new(os::time::boot_time),
+        }
+    }
+
+    /// Whether the records exist only in the store of this machine's fleetd.
+    pub(super) fn is_whole_cluster(&self) -> bool {
+        let members = || CurrentAccessList::load(self.machine.clone(), &self.identity);
+        self.etcd.is_none() && (self.lacks_identity || members().is_only_member())
+    }
+
+    /// Connects to etcd, or to the stores of other members.
+    pub(super) async fn connect(&self) -> io::Result<Registry> {
+        let registry = if let Some(options) = &self.etcd {
+            Registry::connect(options, &self.key_prefix).await
+        } else {
+            let others = RemoteMembers::load(&self.identity, &self.machine);
+            let stores = others.map_err(io::Error::other)?.stores();
+            if stores.is_empty() {
+                return Err(io::Error::other("the list of members is missing"));
+            }
+            Registry::from_channels(stores, &self.key_prefix, REQUEST_TIMEOUT).await
+        };
+        registry.map_err(io::Error::other)
     }
 
     /// Returns none on a machine without the cluster's names, which has no front.
@@ -129,7 +196,16 @@ impl Handoff {
 
 /// The service, while it waits for the end of this process.
 pub(crate) struct LeaseService {
-    _lock: File,
+    /// The locked file with the [`Handoff`].
+    handoff: File,
+    presence: File,
+}
+
+pub(super) fn open_presence_lock() -> io::Result<File> {
+    let mut options = File::options();
+    // a user who could open the file could also lock it
+    options.append(true).create(true).mode(0o600);
+    options.open(PRESENCE_LOCK)
 }
 
 impl LeaseService {
@@ -145,11 +221,49 @@ impl LeaseService {
         file.lock()?;
         std::fs::rename(new, PATH)?;
         os::file::replace_link(PROGRAM.as_ref(), own_program())?;
-        // systemd keeps the service of an earlier fleetd loaded while fenced units refer to it
-        if systemctl(&["restart", LEASE.name]).await.is_err() {
-            start_transient(LEASE, &PROPERTIES, &[PROGRAM, "keep-lease"].map(Path::new)).await?;
+        let service = LeaseService {
+            handoff: file,
+            presence: open_presence_lock()?,
+        };
+        tokio::select! {
+            started = start_or_restart() => started?,
+            never = service.beat() => match never {},
         }
-        Ok(LeaseService { _lock: file })
+        Ok(service)
+    }
+
+    /// Shows the service that fleetd works, and calls `on_running` whenever the service runs.
+    /// Returns when the service has ended, and systemd does not start it again.
+    pub(crate) async fn attend(&self, on_running: impl Fn() + Sync) {
+        let ended = async {
+            let mut missing_for = Duration::ZERO;
+            while missing_for < START_TIME {
+                sleep(HEARTBEAT_INTERVAL).await;
+                missing_for += HEARTBEAT_INTERVAL;
+                if self.is_running() {
+                    missing_for = Duration::ZERO;
+                    on_running();
+                }
+            }
+        };
+        tokio::select! {
+            () = ended => {}
+            never = self.beat() => match never {},
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        let is_locked = self.presence.try_lock_shared().is_err();
+        let _ = self.presence.unlock();
+        is_locked
+    }
+
+    async fn beat(&self) -> Infallible {
+        loop {
+            // ignore a failure: the service then renews the lease beside fleetd
+            let _ = self.handoff.set_modified(SystemTime::now());
+            sleep(HEARTBEAT_INTERVAL).await;
+        }
     }
 
     /// Whether a fleetd has asked the service to take its place, and has not dismissed it.
@@ -163,4 +277,14 @@ impl LeaseService {
             tracing::warn!(%error, "cannot dismiss {}", LEASE.name);
         }
     }
+}
+
+async fn start_or_restart() -> io::Result<()> {
+    // systemd keeps the service of an earlier fleetd loaded while fenced units refer to it. The
+    // restart must not wait for a stop of fleet.service, which in turn waits for this call.
+    let restart = ["restart", "--job-mode=ignore-dependencies", LEASE.name];
+    if systemctl(&restart).await.is_ok() {
+        return Ok(());
+    }
+    start_transient(LEASE, &PROPERTIES, &[PROGRAM, "keep-lease"].map(Path::new)).await
 }

@@ -90,7 +90,7 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
 }
 
 /// The process ID of the latest fleetd. It takes its lock before it opens the port.
-fn fleetd_process(lock: &Path) -> String {
+pub(super) fn fleetd_process(lock: &Path) -> String {
     let text = std::fs::read_to_string(lock).unwrap_or_default();
     text.trim().to_owned()
 }

@@ -1,16 +1,19 @@
-//! Watches whether the replicas get their snapshots while fleetd is down.
+//! Looks after the replicated volumes while fleetd is down or hangs.
 //!
-//! If they do not, the writers are paused, so that the replicas do not fall further behind. The machine
-//! may die, or its fleetd may never return.
+//! If the replicas get no snapshots, the writers are paused, so that the replicas do not fall further
+//! behind. The machine may die, or its fleetd may never return. The writers are ended when the volume
+//! goes to another machine.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fence_guard::{GuardFiles, Resource};
 use model::volume::VolumeName;
 use records::{RecordKind, Registry};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use volumes::{Replication, SnapshotSender};
 
 use super::handoff::Handoff;
@@ -21,6 +24,10 @@ const RECORDS: [RecordKind; 2] = [RecordKind::Volumes, RecordKind::Replicas];
 
 const INTERVAL: Duration = Duration::from_millis(50);
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
+const SUCCESSOR_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the guard may take to end the writers of a volume.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For how long a volume may be written without any replica receiving its snapshots. The replicas need
 /// a few seconds to connect again.
@@ -64,8 +71,57 @@ pub(super) async fn watch(
     std::future::pending().await
 }
 
+/// Lets the guard kill the paused writers of each volume that another machine has taken over. Their
+/// clients would otherwise wait for as long as fleetd is down.
+pub(super) async fn end_superseded(handoff: &Handoff) -> Infallible {
+    let guard = handoff.grants().guard;
+    loop {
+        sleep(SUCCESSOR_INTERVAL).await;
+        if !guard.paused().is_empty()
+            && !handoff.is_whole_cluster()
+            && let Err(error) = revoke_superseded(handoff, &guard).await
+        {
+            tracing::debug!(%error, "cannot find out whether the paused volumes have successors");
+        }
+    }
+}
+
+async fn revoke_superseded(handoff: &Handoff, guard: &GuardFiles) -> anyhow::Result<()> {
+    let registry = handoff.connect().await?;
+    let records = registry.snapshot(&[RecordKind::Volumes]).await?.volumes;
+    for name in volumes::superseded(&records, &handoff.machine)? {
+        let volume = Resource::volume(&name);
+        if guard.is_paused(&volume) {
+            tracing::warn!(volume = %name, "another machine has taken over: ending the writers");
+            guard.revoke_volume(&volume, os::time::boot_time())?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends the writers of all replicated volumes, and sends their last writes to a replica. On a
+/// machine that is the whole cluster, they keep running.
+pub(super) async fn hand_over(handoff: &Handoff) -> io::Result<()> {
+    let guard = handoff.grants().guard;
+    if guard.volumes().is_empty() || handoff.is_whole_cluster() {
+        return Ok(());
+    }
+    tracing::warn!("stopped while fleetd is down: handing the replicated volumes over");
+    for volume in guard.volumes() {
+        guard.revoke_volume(&volume, os::time::boot_time())?;
+    }
+    let closed = async {
+        while !guard.volumes().is_empty() {
+            sleep(INTERVAL).await;
+        }
+    };
+    let _ = timeout(CLOSE_TIMEOUT, closed).await;
+    flush(handoff, &handoff.connect().await?).await;
+    Ok(())
+}
+
 /// Waits until a replica of each volume has all writes so far, or no replica can get them.
-pub(super) async fn flush(handoff: &Handoff, registry: &Registry) {
+async fn flush(handoff: &Handoff, registry: &Registry) {
     for name in replicated_volumes(handoff, registry).await {
         let state = match SnapshotSender::take_snapshot(&name).await {
             Ok(state) => state,

@@ -52,6 +52,7 @@ pub async fn prepare_upgrade() -> anyhow::Result<()> {
     let handoff = Handoff {
         // the fence guard of 1.5 cannot pause the writers of a volume
         has_earlier_guard: true,
+        has_heartbeat: false,
         ..Handoff::new(&paths, &config, &machine, has_store, paths.guard_files())
     };
     // the service takes over when this process ends, just before fleetd gets its signal

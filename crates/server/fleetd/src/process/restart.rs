@@ -5,18 +5,19 @@
 //! records. Its daemon takes over when the machine has registered, and a new lease service is then
 //! started for the next restart.
 
+use std::convert::Infallible;
 use std::error::Error;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
 use front::RouteKeeper;
-use members::{OpenError, ThisMember};
-use model::{Machine, MachineId};
-use records::{RecordKind, Registry};
+use model::Machine;
+use model::condition::{Condition, Subject};
+use model::own_service::LEASE;
+use records::{OwnConditions, RecordKind, Registry};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Process;
@@ -24,10 +25,6 @@ use crate::config::Config;
 use crate::daemon::Daemon;
 use crate::embedded_store::EmbeddedStore;
 use crate::lease::{self, Grants, Handoff, LeaseService, MAX_ABSENCE};
-
-/// How long the lease service may take to close the cluster's port, and the time between two attempts.
-const PORT_TIMEOUT: Duration = Duration::from_secs(2);
-const PORT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long the agent may take to confirm the claims of the units that it has adopted.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
@@ -72,31 +69,38 @@ impl Restart {
     }
 }
 
-impl Process {
-    /// Reads the machine's identity, and opens the cluster's port.
-    pub(super) async fn open_member(
-        &self,
-        config: &Config,
-        machine: &MachineId,
-    ) -> Result<Option<ThisMember>, OpenError> {
-        let (identity, since) = (&self.paths.identity, Instant::now());
-        loop {
-            match ThisMember::open(
-                identity,
-                machine,
-                config.cluster_listen,
-                config.cluster_port,
-            ) {
-                Err(OpenError::Listen { source, .. })
-                    if source.kind() == ErrorKind::AddrInUse && since.elapsed() < PORT_TIMEOUT =>
-                {
-                    sleep(PORT_INTERVAL).await;
-                }
-                opened => return opened,
+/// Starts the lease service, and again whenever it has ended. Meanwhile the status says that it is
+/// missing.
+async fn keep_service_running(
+    handoff: &Handoff,
+    changeover: &Mutex<()>,
+    conditions: &OwnConditions,
+) -> Infallible {
+    let subject = Subject::Helper(LEASE.name.to_owned());
+    loop {
+        let locked = changeover.lock().await;
+        let started = LeaseService::start(handoff).await;
+        drop(locked);
+        match started {
+            // dropping `service` tells the lease service that fleetd has ended
+            Ok(service) => {
+                service.attend(|| conditions.remove(&subject)).await;
+                tracing::warn!("{} has ended: starting it again", LEASE.name);
+                conditions.set(subject.clone(), Condition::failed("it is stopped"));
+            }
+            Err(error) => {
+                tracing::warn!(
+                    error = &error as &dyn Error,
+                    "cannot start the service that keeps the lease in a restart"
+                );
+                conditions.set(subject.clone(), Condition::failed("it does not start"));
+                sleep(RETRY_DELAY).await;
             }
         }
     }
+}
 
+impl Process {
     /// Renews the lease and the routes of the previous fleetd until the result is dropped. The rest of
     /// the start waits for systemd, which may take long. A fleetd before 1.5.0 has left no service
     /// that does this.
@@ -153,25 +157,11 @@ impl Process {
         };
         let changeover = Arc::new(Mutex::new(()));
         let lock = Arc::clone(&changeover);
+        let conditions = daemon.conditions().clone();
         let start_service = async move {
             let _ = memberships.wait_for(Option::is_some).await;
-            while let Some(handoff) = &handoff {
-                let locked = lock.lock().await;
-                let started = LeaseService::start(handoff).await;
-                drop(locked);
-                match started {
-                    // keep `_service` alive: dropping it tells the lease service that fleetd has
-                    // ended
-                    Ok(_service) => std::future::pending().await,
-                    Err(error) => {
-                        let error: &dyn Error = &error;
-                        tracing::warn!(
-                            error,
-                            "cannot start the service that keeps the lease in a restart"
-                        );
-                    }
-                }
-                sleep(RETRY_DELAY).await;
+            if let Some(handoff) = &handoff {
+                keep_service_running(handoff, &lock, &conditions).await;
             }
         };
         let task = tokio::spawn(async {

@@ -1,5 +1,7 @@
 //! Stops the daemon as systemd intends.
 
+use std::time::Duration;
+
 use members::ThisMember;
 use systemd::{DbusSystemd, OwnJob, ShutdownInhibitor};
 use tokio_util::task::AbortOnDropHandle;
@@ -10,11 +12,23 @@ use crate::embedded_store::{EmbeddedStore, StoreError};
 use crate::notify;
 use crate::signals::Signals;
 
+/// For how long a machine that shuts down waits for D-Bus to return.
+const BUS_PATIENCE: Duration = Duration::from_secs(1);
+
 /// What other machines use while the daemon stops.
 pub(super) struct Servers {
     pub(super) store: Option<EmbeddedStore>,
     pub(super) member: Option<ThisMember>,
     pub(super) restart: Restart,
+}
+
+impl Servers {
+    /// Whether this machine is the whole cluster.
+    pub(super) fn is_only_machine(&self) -> bool {
+        self.store
+            .as_ref()
+            .is_some_and(EmbeddedStore::is_only_machine)
+    }
 }
 
 pub(super) async fn stop(
@@ -47,20 +61,40 @@ pub(super) async fn stop(
     closed
 }
 
-/// Decides what happens to the units: a restart of fleetd keeps them, everything else hands them
-/// over.
-pub(super) async fn requested_shutdown(systemd: &DbusSystemd) -> Shutdown {
+/// Like [`stop`], but gives up if D-Bus ends first. systemd stops the units by itself then. fleetd
+/// would not see that, and would keep their lease for as long as it waits.
+pub(super) async fn stop_in_shutdown(
+    mut daemon: Daemon,
+    servers: Servers,
+    shutdown: Shutdown,
+    systemd: &DbusSystemd,
+) -> Result<(), StoreError> {
+    if servers.is_only_machine() {
+        daemon.keep_unit_files();
+    }
+    tokio::select! {
+        stopped = stop(daemon, servers, shutdown) => stopped,
+        () = systemd.unreachable_for(BUS_PATIENCE) => {
+            tracing::warn!("D-Bus has ended: leaving the units to systemd, and the lease to expire");
+            Ok(())
+        }
+    }
+}
+
+/// Returns why fleetd stops. A restart keeps the units, and everything else hands them over.
+pub(super) async fn own_job(systemd: &DbusSystemd) -> OwnJob {
     match systemd.own_job().await {
-        Ok(Some(OwnJob::Restart)) => Shutdown::KeepUnits,
-        Ok(Some(OwnJob::Stop | OwnJob::Shutdown) | None) => Shutdown::HandOver,
+        // a signal without a job counts as a stop
+        Ok(job) => job.unwrap_or(OwnJob::Stop),
         Err(error) => {
-            // stopping the units needs systemd as well
+            // Stopping the units needs systemd as well. If this is a shutdown, the lease service is
+            // stopped next, and hands the machine's work over.
             let error: &dyn std::error::Error = &error;
             tracing::warn!(
                 error,
                 "cannot determine why fleetd stops: units keep running"
             );
-            Shutdown::KeepUnits
+            OwnJob::Restart
         }
     }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use fleetd::config::Config;
-use fleetd::embedded_store::EmbeddedStore;
+use fleetd::embedded_store::{EmbeddedStore, Members};
 use model::MachineId;
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -30,7 +30,7 @@ async fn only_root_can_open_the_store_socket() {
         ..Config::default()
     };
     let machine = MachineId::parse("m1").unwrap();
-    let store = EmbeddedStore::start(&config, &machine, &socket, None)
+    let store = EmbeddedStore::start(&config, &machine, &socket, None, Members::default())
         .await
         .unwrap();
 
@@ -71,7 +71,7 @@ async fn with_recipients_new_and_earlier_backups_are_encrypted() {
         ..Config::default()
     };
     let (machine, socket) = (MachineId::parse("m1").unwrap(), dir.path().join("socket"));
-    let store = EmbeddedStore::start(&config, &machine, &socket, None);
+    let store = EmbeddedStore::start(&config, &machine, &socket, None, Members::default());
     let store = store.await.unwrap();
 
     let files = || shell("ls backups | tr -d 0-9; ls");

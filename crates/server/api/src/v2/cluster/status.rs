@@ -11,6 +11,7 @@ use axum::extract::State;
 use futures_util::future::{OptionFuture, join_all};
 use members::{ClusterHandle, describe_ca_replacement};
 use model::address::address_of_service;
+use model::condition::Subject;
 use records::RecordKind;
 use tokio::time::timeout;
 
@@ -76,6 +77,12 @@ pub(crate) async fn describe(
         diagnosis::status::add_reports(&mut status, reports);
     }
     add_clones(api, cluster, &mut status).await;
+    // a store in memory has answered the reads above, but the API refuses changes
+    status.writable &= api
+        .registry
+        .own_conditions()
+        .get(&Subject::StoreDisk)
+        .is_none();
     Ok(status)
 }
 

@@ -1,0 +1,16 @@
+#!/bin/sh
+# Ends the fenced units if the lease is about to end while the guard keeps failing, for example
+# because its program is gone. systemd runs this after each attempt.
+case $EXIT_STATUS in 0 | KILL | TERM) exit 0 ;; esac
+cd "$1" || exit
+read -r uptime _ </proc/uptime
+[ "$(readlink .fleet-fence/lease)" -gt "$((${uptime%.*} + 2))000000" ] && exit 0
+for token in *.d/fleet-fence.env; do
+    [ -e "$token" ] || continue
+    echo "killing ${token%.d/*}: the lease ends, and the guard does not run"
+    rm -- "$token"
+    systemctl kill --signal=KILL -- "${token%.d/*}"
+done
+for volume in .fleet-fence/*.volume; do
+    [ ! -d "$volume" ] || btrfs property set -ts "$volume/" ro true
+done

@@ -67,18 +67,6 @@ pub(crate) async fn read_machine_names(client: &Client) {
     }
 }
 
-/// Creates a client for the fleetd on this machine.
-///
-/// # Errors
-/// If options are invalid.
-pub(crate) fn connect_to_this_machine(global: &GlobalOptions) -> anyhow::Result<Client> {
-    Ok(new_client(
-        global,
-        Servers::local(global)?,
-        Arc::new(Direct),
-    )?)
-}
-
 /// Creates a client for the first of these members that answers.
 pub(crate) fn connect_to_members(
     global: &GlobalOptions,

@@ -3,14 +3,17 @@
 //! A user file has the members of the day on which it was written. It may be read-only or shared, and it
 //! has a private key, so only `replace-ca` changes it. The members that a cluster has now are in a file of
 //! their own, one address per line, which may be deleted at any time.
+//!
+//! The CA alone does not identify a cluster: one that was restored from a backup of another has the
+//! same CA. So the name of the file also depends on the members in the user file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
 
 use api_types::v2::ClusterStatus;
 use client::Client;
-use identity::{Fingerprint, UserFile, replace_private_file};
+use identity::{Fingerprint, UserFile, replace_private_file, secret_hash};
 use tokio::time::timeout;
 
 use crate::args::tilde;
@@ -36,17 +39,23 @@ impl KnownMembers {
     /// certificate.
     pub(crate) fn of(file: &UserFile) -> Option<Self> {
         let ca = Fingerprint::of_pem(&file.ca).ok()?;
-        Some(KnownMembers(tilde::expand(DIRECTORY).join(ca.to_string())))
+        let name = format!("{ca}.{}", secret_hash(&file.members.join(",")));
+        Some(KnownMembers(tilde::expand(DIRECTORY).join(name)))
     }
 
-    /// The addresses, as `host:port`. Empty if there are none yet.
-    pub(crate) fn load(&self) -> Vec<String> {
-        let text = std::fs::read_to_string(&self.0).unwrap_or_default();
-        text.lines().map(str::to_owned).collect()
+    /// The addresses to try, as `host:port`, with those that are `written` in the user file.
+    ///
+    /// Releases before 1.7.0 kept one file for each CA. Its addresses may be those of another
+    /// cluster, so they come last, and count only until this file exists.
+    pub(crate) fn with(&self, written: &[String]) -> Vec<String> {
+        match read(&self.0) {
+            known if known.is_empty() => [written, &read(&self.0.with_extension(""))].concat(),
+            known => [&known, written].concat(),
+        }
     }
 
     fn save(&self, members: &[String]) -> anyhow::Result<()> {
-        if members.is_empty() || members == self.load() {
+        if members.is_empty() || members == read(&self.0) {
             return Ok(());
         }
         if let Some(directory) = self.0.parent() {
@@ -55,6 +64,11 @@ impl KnownMembers {
         let text: String = members.iter().map(|member| format!("{member}\n")).collect();
         Ok(replace_private_file(&self.0, text.as_bytes())?)
     }
+}
+
+fn read(path: &Path) -> Vec<String> {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    text.lines().map(str::to_owned).collect()
 }
 
 /// Makes [`update`] ask the server of this client.

@@ -13,4 +13,4 @@ mod this_machine;
 
 pub(crate) use fleet_conf::FleetConf;
 pub(crate) use join::join;
-pub(crate) use this_machine::{LocalPaths, ThisMachine};
+pub(crate) use this_machine::{LocalPaths, ThisMachine, own_addresses};

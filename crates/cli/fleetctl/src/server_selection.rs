@@ -6,6 +6,10 @@
 //! 2. the user file of `--cluster`
 //! 3. fleetd's socket on this machine, or on the bastion of `--tunnel`
 //! 4. the only user file in `~/.config/fleetctl`
+//!
+//! Commands that work only on the machine on which they run use [`this_machine`].
+
+pub(crate) mod this_machine;
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -48,12 +52,8 @@ impl Servers {
         if let Some(cluster) = &global.cluster {
             return Servers::of_user_file(&user_file(cluster));
         }
-        let has_tunnel = global
-            .ssh
-            .tunnel
-            .as_ref()
-            .is_some_and(|host| !host.is_empty());
-        if has_tunnel || is_writable(&Endpoint::parse(DEFAULT_ENDPOINT)?) {
+        let has_tunnel = global.ssh.bastion().is_some();
+        if has_tunnel || is_writable(&Endpoint::parse(&local_endpoint())?) {
             return Servers::local(global);
         }
         match user_files().as_slice() {
@@ -66,13 +66,11 @@ impl Servers {
         }
     }
 
-    /// Selects the fleetd on this machine, or the server of `--endpoint`.
-    ///
-    /// # Errors
-    /// If an option is invalid.
-    pub(crate) fn local(global: &GlobalOptions) -> anyhow::Result<Self> {
-        let url = global.endpoint.as_deref().unwrap_or(DEFAULT_ENDPOINT);
-        Servers::at(global, url)
+    /// Selects the fleetd on this machine, or the server of `--endpoint`. It is private, so that
+    /// no command can ignore the other options that name a cluster.
+    fn local(global: &GlobalOptions) -> anyhow::Result<Self> {
+        let url = global.endpoint.clone().unwrap_or_else(local_endpoint);
+        Servers::at(global, &url)
     }
 
     /// Selects the server at `url`.
@@ -109,7 +107,7 @@ impl Servers {
             bail!("{} has no members", path.display());
         }
         let known_members = KnownMembers::of(&file);
-        let known = known_members.iter().flat_map(KnownMembers::load);
+        let known = known_members.iter().flat_map(|it| it.with(&file.members));
         let mut endpoints: Vec<Endpoint> = Vec::new();
         for endpoint in known
             .filter_map(|member| Endpoint::of_member(&member).ok())
@@ -127,6 +125,12 @@ impl Servers {
             user_file: Some(path.to_owned()),
         })
     }
+}
+
+/// fleetd's socket on a machine. Tests set the variable, so that they never use the real socket.
+fn local_endpoint() -> String {
+    std::env::var("FLEETCTL_TEST_SOCKET")
+        .map_or(DEFAULT_ENDPOINT.to_owned(), |path| format!("unix://{path}"))
 }
 
 /// The first of several endpoints, as in fleet 1.0.

@@ -70,6 +70,11 @@ impl SshOptions {
         "known_hosts_file",
     ];
 
+    /// The value of `--tunnel`, unless it is empty.
+    pub(crate) fn bastion(&self) -> Option<&str> {
+        self.tunnel.as_deref().filter(|host| !host.is_empty())
+    }
+
     pub(crate) fn to_login(&self) -> ssh::Options {
         ssh::Options {
             bastion: self.tunnel.clone(),

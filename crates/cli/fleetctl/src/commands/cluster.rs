@@ -29,7 +29,8 @@ use terminal::output;
 
 use crate::USAGE_ERROR;
 use crate::args::{GlobalOptions, help};
-use crate::connect::{connect, connect_to_this_machine};
+use crate::connect::connect;
+use crate::server_selection::this_machine::connect_as_member;
 
 /// Create a cluster; manage its members, network, HTTPS, users and backups
 #[derive(Debug, Args)]
@@ -105,9 +106,7 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Create(options) => create::run(global, options).await,
         ClusterCommand::Add(options) => add::run(&client().await?, options).await,
         ClusterCommand::Upgrade(options) => upgrade::run(&client().await?, options).await,
-        ClusterCommand::Init(options) => {
-            init::run(&connect_to_this_machine(global)?, options).await
-        }
+        ClusterCommand::Init(options) => init::run(global, options).await,
         ClusterCommand::Join(options) => join::run(global, options).await,
         ClusterCommand::Token(options) => token::run(client().await, options).await,
         ClusterCommand::Status(options) => status::run(&client().await?, options).await,
@@ -121,10 +120,10 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::ReplaceCa(options) => replace_ca::run(global, options).await,
         ClusterCommand::Backup(options) => backup::run(&client().await?, options).await,
         ClusterCommand::Restore(options) => {
-            restore::run(&connect_to_this_machine(global)?, options).await
+            restore::run(&connect_as_member(global).await?, options).await
         }
         ClusterCommand::Recover(options) => {
-            recover::run(&connect_to_this_machine(global)?, options).await
+            recover::run(&connect_as_member(global).await?, options).await
         }
     }
 }

@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
 use super::probe::Probe;
-use super::this_machine::{LocalPaths, ThisMachine};
+use super::this_machine::{LocalPaths, ThisMachine, own_addresses};
 use super::{address_notes, installation};
 use crate::args::GlobalOptions;
-use crate::connect::{connect_to_members, connect_to_this_machine};
+use crate::connect::connect_to_members;
 
 /// Maximum number of addresses that are saved.
 const MAX_ADDRESSES: usize = 32;
@@ -43,7 +43,7 @@ pub(crate) async fn join(
     let members: Vec<Endpoint> = addresses
         .map(Endpoint::of_member)
         .collect::<Result<_, _>>()?;
-    let machine = ThisMachine::new(paths)?;
+    let machine = ThisMachine::new(global, paths, &members, token.as_ref()).await?;
     let conf = FleetConf::load(&paths.config)?;
     installation::complete(&paths.config).await?;
     let directory = machine.identity_directory();
@@ -72,9 +72,7 @@ pub(crate) async fn join(
         }
         output::eprint(&format!("Certificate saved in {}", directory.display()));
     }
-    machine
-        .start_fleetd(&connect_to_this_machine(global)?)
-        .await?;
+    machine.start_fleetd().await?;
     // delete the key of this join, so that joining again after a removal generates a new one
     let _ = std::fs::remove_file(machine.join_file());
     output::eprint("fleet.service enabled and started");
@@ -120,7 +118,7 @@ async fn reconnect(
             }
             _ if is_token_for_other_ca => {
                 ensure!(
-                    was_restored_as_other_cluster(global, member).await,
+                    was_restored_as_other_cluster(machine, member).await,
                     "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
                      /var/lib/fleet/identity && systemctl restart fleet\" here"
                 );
@@ -148,17 +146,15 @@ async fn reconnect(
 ///
 /// For example, m1 and m2 form a cluster, and a backup of another cluster is restored on m1. The
 /// cluster of m2 then still lists m1, and is no longer writable. m2 may follow m1.
-async fn was_restored_as_other_cluster(global: &GlobalOptions, member: &Endpoint) -> bool {
-    let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
+async fn was_restored_as_other_cluster(machine: &ThisMachine, member: &Endpoint) -> bool {
     let is_member = |known: &Member| {
         [&known.address, &known.hostname].into_iter().any(|name| {
             Endpoint::of_member(name)
                 .is_ok_and(|endpoint| endpoint.host_and_port() == member.host_and_port())
         })
     };
-    status()
-        .await
-        .is_ok_and(|status| !status.writable && status.members.iter().any(is_member))
+    let status = machine.client.cluster_status().await;
+    status.is_ok_and(|status| !status.writable && status.members.iter().any(is_member))
 }
 
 /// The addresses of the command line, and then the others. A name stays a name, because its address may
@@ -177,21 +173,6 @@ fn addresses_to_save(given: &[Endpoint], others: Vec<String>) -> Vec<String> {
 fn names(members: &[Endpoint]) -> String {
     let names: Vec<String> = members.iter().map(ToString::to_string).collect();
     names.join(", ")
-}
-
-/// The addresses of this machine, except those on the interface of the cluster's private network,
-/// which may remain from an earlier membership.
-fn own_addresses() -> Vec<std::net::IpAddr> {
-    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let outside = all.filter(|interface| interface.interface_name != model::network::INTERFACE);
-    let addresses = outside.filter_map(|interface| {
-        let ipv4 = interface
-            .address?
-            .as_sockaddr_in()
-            .map(|address| address.ip().into());
-        ipv4.or_else(|| Some(interface.address?.as_sockaddr_in6()?.ip().into()))
-    });
-    addresses.take(MAX_ADDRESSES).collect()
 }
 
 /// Asks a member for a certificate. Also returns the access list, if the cluster has a network.
@@ -215,7 +196,7 @@ async fn request_identity(
         port,
         probe: probe_answer.clone(),
         network_key: NetworkKey::derive(&key_pair.key).public(),
-        own_addresses: own_addresses(),
+        own_addresses: own_addresses().into_iter().take(MAX_ADDRESSES).collect(),
     };
     let client = connect_to_members(global, members, tls::join_config(token)?)?;
     let probe = Probe::open(port, probe_answer).await?;

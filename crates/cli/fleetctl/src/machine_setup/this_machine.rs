@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use api_types::v2::MachineSummary;
 use clap::Args;
-use client::{Client, ClientError};
-use identity::{MachineIdentity, Subject};
+use client::{Client, ClientError, Endpoint};
+use identity::{JoinToken, Lineage, MachineIdentity, Subject};
 use model::MachineId;
 use nix::unistd::{AccessFlags, access};
 use os::command;
@@ -17,6 +17,9 @@ use os::program::{NO_LIMIT, Run};
 use terminal::format::short_id;
 use terminal::{format, output};
 use tokio::time::{Instant, sleep};
+
+use crate::args::GlobalOptions;
+use crate::server_selection::this_machine::connect_as_new_member;
 
 /// Where fleetd keeps its files on this machine.
 #[derive(Debug, Args)]
@@ -67,16 +70,36 @@ const VOTERS_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct ThisMachine {
     /// The machine's ID.
     pub(crate) id: MachineId,
+    /// The client of its fleetd.
+    pub(crate) client: Client,
     state_directory: PathBuf,
 }
 
 impl ThisMachine {
-    /// Reads the machine's ID, and checks that this process may change the machine.
+    /// Reads the machine's ID, and checks that this process may change the machine. `members`
+    /// and `token` are those of the cluster that it is going to belong to.
     ///
     /// # Errors
-    /// If the machine has no valid ID, or fleetctl does not run as root.
-    pub(crate) fn new(paths: &LocalPaths) -> anyhow::Result<Self> {
+    /// If the options name another cluster, the machine has no valid ID, or fleetctl does not run as
+    /// root.
+    pub(crate) async fn new(
+        global: &GlobalOptions,
+        paths: &LocalPaths,
+        members: &[Endpoint],
+        token: Option<&JoinToken>,
+    ) -> anyhow::Result<Self> {
         let state_directory = paths.state_directory.clone();
+        let saved = MachineIdentity::load(&state_directory.join("identity"));
+        let is_own_ca = |ca: &str| match (token, &saved) {
+            (Some(token), _) if token.is_for(ca) => true,
+            // a user file may be older than a replacement of the CA
+            (_, Ok(Some(saved))) => match [&*saved.ca, ca].map(Lineage::of_authority) {
+                [Ok(own), Ok(named)] => own == named || own.succeeds(named),
+                _ => false,
+            },
+            _ => false,
+        };
+        let client = connect_as_new_member(global, members, is_own_ca).await?;
         let is_writable = std::fs::create_dir_all(&state_directory).is_ok()
             && access(&state_directory, AccessFlags::W_OK).is_ok();
         ensure!(
@@ -91,6 +114,7 @@ impl ThisMachine {
             .with_context(|| format!("{file} is malformed; run systemd-machine-id-setup"))?;
         Ok(ThisMachine {
             id,
+            client,
             state_directory,
         })
     }
@@ -166,12 +190,12 @@ impl ThisMachine {
     ///
     /// # Errors
     /// If fleetd does not start, or the machine is not a member in time.
-    pub(crate) async fn start_fleetd(&self, client: &Client) -> anyhow::Result<()> {
+    pub(crate) async fn start_fleetd(&self) -> anyhow::Result<()> {
         output::set_status_line("Starting fleetd");
         systemctl(&["enable", "fleet.socket", "fleet.service"]).await?;
         systemctl(&["restart", "fleet.service"]).await?;
         output::set_status_line("Waiting until the machine is a member");
-        let waited = self.wait_until_member(client).await;
+        let waited = self.wait_until_member(&self.client).await;
         output::set_status_line("");
         waited
     }
@@ -219,6 +243,21 @@ impl ThisMachine {
         Ok(members.iter().any(|member| member.machine_id == id)
             && machines.iter().any(|machine| machine.id == id))
     }
+}
+
+/// The addresses of this machine, except those on the interface of the cluster's private network,
+/// which may remain from an earlier membership.
+pub(crate) fn own_addresses() -> Vec<std::net::IpAddr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    let outside = all.filter(|interface| interface.interface_name != model::network::INTERFACE);
+    let addresses = outside.filter_map(|interface| {
+        let ipv4 = interface
+            .address?
+            .as_sockaddr_in()
+            .map(|address| address.ip().into());
+        ipv4.or_else(|| Some(interface.address?.as_sockaddr_in6()?.ip().into()))
+    });
+    addresses.collect()
 }
 
 pub(crate) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {

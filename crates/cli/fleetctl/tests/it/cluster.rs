@@ -30,16 +30,17 @@ const JOINING: &str = "bbbbbbbb00001111";
 
 #[test]
 fn a_user_file_reaches_any_member() {
-    // fleetctl would prefer that socket to the only user file
-    let has_fleetd = Path::new("/var/run/fleet.sock").exists();
-    if !testkit::host::has("a computer without fleetd", !has_fleetd) {
-        return;
-    }
     let member = Member::start();
-    // one member does not answer, the next one is down
+    // One member does not answer, the next one is down. The last is replaced by one at another address.
+    let first = member
+        .runtime
+        .block_on(TcpListener::bind("127.0.0.1:0"))
+        .unwrap();
+    let first_address = first.local_addr().unwrap().to_string();
+    let first = member.runtime.spawn(member.serve(first));
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let silent_address = silent.local_addr().unwrap().to_string();
-    let user = member.user_file(&[&silent_address, "127.0.0.1:1", &member.address]);
+    let user = member.user_file(&[&silent_address, "127.0.0.1:1", &first_address]);
     let home = tempfile::tempdir().unwrap();
     let directory = home.path().join(".config/fleetctl");
     std::fs::create_dir_all(&directory).unwrap();
@@ -48,6 +49,7 @@ fn a_user_file_reaches_any_member() {
     let run = |arguments: &[&str]| {
         fleetctl(arguments)
             .env("HOME", home.path())
+            .env("FLEETCTL_TEST_SOCKET", home.path().join("missing.sock"))
             .output()
             .unwrap()
     };
@@ -65,11 +67,12 @@ fn a_user_file_reaches_any_member() {
     // the file is not changed, but fleetctl knows the present members
     let path = directory.join("production.json");
     assert_eq!(UserFile::load(&path).unwrap(), user);
-    let without_members = member.user_file(&["127.0.0.1:1"]);
-    without_members.save(&path, true).unwrap();
+    first.abort();
+    member.runtime.block_on(first).unwrap_err();
     assert!(run(&["list-machines"]).status.success());
 
-    let other = Member::start().user_file(&["127.0.0.1:1"]);
+    // a cluster that was restored from a backup of the first has the same CA
+    let other = member.user_file(&["127.0.0.1:1"]);
     other.save(&directory.join("staging.json"), false).unwrap();
     let ambiguous = run(&["list-machines"]);
     assert!(
@@ -156,6 +159,85 @@ fn a_machine_joins_once() {
         message.starts_with("this machine is a member of another cluster"),
         "{message}"
     );
+}
+
+#[test]
+fn a_login_may_name_the_cluster_that_the_machine_joins() {
+    let member = Member::start();
+    let machine = JoiningMachine::new(&member.runtime);
+    let token = JoinToken::new(member.authority.fingerprint())
+        .unwrap()
+        .to_string();
+    let file = machine.directory.path().join("login.json");
+    member
+        .user_file(&[&member.address])
+        .save(&file, false)
+        .unwrap();
+    let join = [
+        "--cluster",
+        "login.json",
+        "cluster",
+        "join",
+        &member.address,
+        &token,
+    ];
+    // with the token, and then as a member without one
+    for arguments in [&join, &join[..5]] {
+        let joined = machine.run(arguments);
+        assert!(joined.status.success(), "{joined:?}");
+    }
+}
+
+#[test]
+fn a_login_may_name_the_cluster_that_is_recovered() {
+    const DOWN: &str = "127.0.0.1:1";
+    let (member, stranger) = (Member::start(), Member::start());
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("fleet.sock");
+    let status = serde_json::json!({"machineID": MACHINE, "writable": true, "members": [
+        {"machineID": MACHINE, "address": member.address},
+        {"machineID": JOINING, "address": DOWN, "hostname": "n2"},
+    ]});
+    serve_socket(&member.runtime, &socket, status.to_string());
+    let recovers = |option: &str, value: &str| {
+        let output = fleetctl(&["cluster", "recover", "--yes"])
+            .env(option, value)
+            .env("FLEETCTL_TEST_SOCKET", &socket)
+            .env("HOME", directory.path())
+            .output()
+            .unwrap();
+        let is_refused = text(&output.stderr).contains("nothing was changed");
+        assert_ne!(output.status.success(), is_refused, "{output:?}");
+        !is_refused
+    };
+    for (case, login, is_own) in [
+        ("this machine", member.user_file(&[&member.address]), true),
+        ("a member that is down", member.user_file(&[DOWN]), true),
+        (
+            "a copy with the same CA",
+            member.user_file(&["127.0.0.1:2"]),
+            false,
+        ),
+        (
+            "the same address in another network",
+            stranger.user_file(&[DOWN]),
+            false,
+        ),
+        (
+            "the same machine ID",
+            stranger.user_file(&[&stranger.address]),
+            false,
+        ),
+    ] {
+        let file = directory.path().join("login.json");
+        login.save(&file, true).unwrap();
+        assert_eq!(
+            recovers("FLEETCTL_CLUSTER", file.to_str().unwrap()),
+            is_own,
+            "{case}"
+        );
+    }
+    assert!(recovers("FLEETCTL_TUNNEL", "root@n2"));
 }
 
 #[test]
@@ -358,7 +440,9 @@ impl MemberState {
             ("/fleet/v2/cluster", Some(Subject::Machine(_))) => "{}".to_owned(),
             ("/fleet/v2/cluster", Some(Subject::User(_))) => {
                 let address = &self.address;
-                format!(r#"{{"members":[{{"machineID":"{MACHINE}","address":"{address}"}}]}}"#)
+                format!(
+                    r#"{{"machineID":"{MACHINE}","members":[{{"machineID":"{MACHINE}","address":"{address}"}}]}}"#
+                )
             }
             ("/fleet/v2/cluster/access-list", Some(Subject::Machine(_))) => {
                 r#"{"revision":7,"members":{},"users":{}}"#.to_owned()
@@ -416,21 +500,8 @@ impl JoiningMachine {
         write("fleet.conf", &format!("cluster_port={port}\n"));
         let socket = directory.path().join("fleet.sock");
         std::os::unix::fs::symlink("/bin/true", directory.path().join("systemctl")).unwrap();
-        let listener = runtime.block_on(async { UnixListener::bind(socket).unwrap() });
-        runtime.spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let service = service_fn(|request: Request<Incoming>| async move {
-                    let body = match request.uri().path() {
-                        "/fleet/v2/cluster" => {
-                            format!(r#"{{"members":[{{"machineID":"{JOINING}"}}]}}"#)
-                        }
-                        _ => machines(JOINING),
-                    };
-                    Ok::<_, Infallible>(response(200, body))
-                });
-                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
-            }
-        });
+        let status = format!(r#"{{"members":[{{"machineID":"{JOINING}"}}]}}"#);
+        serve_socket(runtime, &socket, status);
         JoiningMachine {
             directory,
             port,
@@ -450,11 +521,11 @@ impl JoiningMachine {
     fn command(&self, arguments: &[&str]) -> Command {
         let directory = self.directory.path();
         let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap());
-        let endpoint = format!("unix://{}/fleet.sock", directory.display());
         let mut command = fleetctl(arguments);
         command
             .args(["--state-directory", "state", "--machine-id", "machine-id"])
-            .args(["--config", "fleet.conf", "--endpoint", &endpoint])
+            .args(["--config", "fleet.conf"])
+            .env("FLEETCTL_TEST_SOCKET", directory.join("fleet.sock"))
             .current_dir(directory)
             .env("PATH", path);
         command
@@ -463,6 +534,24 @@ impl JoiningMachine {
     fn identity(&self) -> Option<MachineIdentity> {
         MachineIdentity::load(&self.directory.path().join("state/identity")).unwrap()
     }
+}
+
+/// Plays the fleetd of this machine, which answers with `status` for its cluster.
+fn serve_socket(runtime: &Runtime, path: &Path, status: String) {
+    let listener = runtime.block_on(async { UnixListener::bind(path).unwrap() });
+    let service = service_fn(move |request: Request<Incoming>| {
+        let body = match request.uri().path() {
+            "/fleet/v2/cluster" => status.clone(),
+            _ => machines(JOINING),
+        };
+        async { Ok::<_, Infallible>(response(200, body)) }
+    });
+    runtime.spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let stream = TokioIo::new(stream);
+            tokio::spawn(http1::Builder::new().serve_connection(stream, service.clone()));
+        }
+    });
 }
 
 fn fleetctl(arguments: &[&str]) -> Command {

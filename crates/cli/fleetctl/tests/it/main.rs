@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 mod cluster;
+mod named_cluster;
 mod support;
 mod tls;
 mod transcripts;

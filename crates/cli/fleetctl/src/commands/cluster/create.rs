@@ -20,6 +20,7 @@ use super::{add, front, network};
 use crate::args::GlobalOptions;
 use crate::connect::{new_client, read_machine_names};
 use crate::hosts::{self, Host, PackageOptions};
+use crate::server_selection::this_machine::ensure_creates;
 use crate::server_selection::{Servers, user_directory};
 
 /// Make a cluster of fresh machines, over SSH
@@ -30,7 +31,7 @@ pub(crate) struct Options {
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<String>,
     /// Name of the cluster on this computer, for --cluster
-    #[arg(long, default_value = "default", value_parser = name)]
+    #[arg(long, default_value = DEFAULT_NAME, value_parser = name)]
     name: String,
     /// Do not connect the machines with WireGuard
     #[arg(long)]
@@ -51,6 +52,8 @@ pub(crate) struct Options {
     #[command(flatten)]
     packages: PackageOptions,
 }
+
+const DEFAULT_NAME: &str = "default";
 
 const HELP: &str = "\
 Installs the package on the machines, joins them, and connects them with a private network. Your
@@ -80,6 +83,9 @@ fn name(text: &str) -> Result<String, &'static str> {
 pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()> {
     let file = user_directory().join(format!("{}.json", options.name));
     let (unfinished, shown) = (file.with_extension("unfinished"), file.display());
+    if options.name == DEFAULT_NAME {
+        ensure_creates(global, &file, &options.hosts)?;
+    }
     let connector = Arc::new(Ssh::new(global.ssh.to_login())?);
     connector
         .tunnel()

@@ -3,13 +3,13 @@
 use anyhow::{Context, bail};
 use api_types::v2::NetworkRequest;
 use clap::Args;
-use client::Client;
 use identity::{JoinToken, MachineIdentity};
 use model::address::IpNetwork;
 use model::network::parse_range;
 use terminal::output;
 
 use super::{network, token};
+use crate::args::GlobalOptions;
 use crate::machine_setup::{FleetConf, LocalPaths, ThisMachine, address_notes, installation};
 
 /// Create a cluster with this machine as its first member
@@ -51,9 +51,10 @@ On a machine without the package, first installs the programs, the units and the
 Example:
   fleetctl cluster init";
 
-pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<()> {
     let (chosen, paths) = (options.token.as_ref(), &options.paths);
-    let machine = ThisMachine::new(paths)?;
+    let machine = ThisMachine::new(global, paths, &[], chosen).await?;
+    let client = &machine.client;
     let conf = FleetConf::load(&paths.config)?;
     installation::complete(&paths.config).await?;
     let directory = machine.identity_directory();
@@ -73,7 +74,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
              with which other machines join"
         ),
     }
-    machine.start_fleetd(client).await?;
+    machine.start_fleetd().await?;
     output::eprint("fleet.service enabled and started");
     if !conf.etcd_servers.is_empty() {
         output::eprint(&format!(

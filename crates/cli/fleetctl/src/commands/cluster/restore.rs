@@ -31,7 +31,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Run it on a member. Running units are not stopped.
+Run it on a member: it refuses if --cluster or --tunnel names another cluster. Running units are not
+stopped.
 
 Examples:
   fleetctl cluster restore /root/fleet-backup

@@ -5,9 +5,10 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use integration::{Backing, Cluster, Fleet, Lab, Uplink, guard};
+use integration::{Backing, Cluster, Lab, Uplink, guard};
 
-use crate::{build, deps};
+use crate::deps;
+use crate::program_source::ProgramSource;
 
 /// Options of `cargo xtask lab`.
 #[derive(Args)]
@@ -117,6 +118,8 @@ struct UpOptions {
     /// Install fleet, but leave `fleetctl cluster init` and `join` to you
     #[arg(long, conflicts_with_all = ["bare", "etcd"])]
     unjoined: bool,
+    #[command(flatten)]
+    source: ProgramSource,
 }
 
 /// Runs a lab command.
@@ -176,11 +179,13 @@ fn boot_without_fleet(mut lab: Lab, options: &UpOptions) -> Result<Lab> {
 }
 
 fn boot_with_fleet(mut lab: Lab, options: &UpOptions) -> Result<Lab> {
-    build::build_fleet(build::default_profile())?;
+    options.source.build()?;
     let fleet = options
         .conf
         .iter()
-        .fold(Fleet::built()?.with_docs(), |fleet, line| fleet.conf(line));
+        .fold(options.source.fleet()?.with_docs(), |fleet, line| {
+            fleet.conf(line)
+        });
     if options.unjoined {
         let fleet = fleet.disabled();
         lab.boot_with(options.count, |machine| machine.install(&fleet))?;

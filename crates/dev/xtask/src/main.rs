@@ -12,6 +12,7 @@ mod lab;
 mod licenses;
 mod package;
 mod previous_release;
+mod program_source;
 mod sim;
 mod steps;
 mod stories;

@@ -41,6 +41,7 @@ const SHORT_CHAOS: chaos::Options = chaos::Options {
     etcd: false,
     volumes: false,
     everyday: None,
+    source: crate::program_source::ProgramSource::BUILT,
 };
 
 /// The number of clusters to simulate for ten minutes each.

@@ -35,8 +35,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use integration::{Backing, Cluster, Fleet, Lab};
+use integration::{Backing, Cluster, Lab};
 
+use crate::program_source::ProgramSource;
 use crate::{build, deps};
 use converge::wait_until_converged;
 use fault::{Fault, FaultSequence};
@@ -68,6 +69,8 @@ pub(crate) struct Options {
     pub(crate) volumes: bool,
     #[command(flatten)]
     pub(crate) everyday: Option<everyday::Options>,
+    #[command(flatten)]
+    pub(crate) source: ProgramSource,
 }
 
 /// Builds fleet, boots a cluster, injects faults, prints a report and removes the cluster.
@@ -80,10 +83,15 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(everyday) = options.everyday.as_ref().filter(|it| it.everyday) {
         let seed = options.seed.map_or_else(random_seed, Ok)?;
-        return everyday::run(everyday, seed, Duration::from_secs(60 * options.minutes));
+        return everyday::run(
+            everyday,
+            &options.source,
+            seed,
+            Duration::from_secs(60 * options.minutes),
+        );
     }
     deps::ensure_lab()?;
-    build::build_fleet(build::default_profile())?;
+    options.source.build()?;
     run_built(options)
 }
 
@@ -96,7 +104,7 @@ pub(crate) fn run_built(options: &Options) -> Result<()> {
         Backing::EmbeddedStore
     };
     let ttl = format!("agent_ttl={}s", TTL.as_secs());
-    let fleet = Fleet::built()?.conf(ttl).conf("verbosity=1");
+    let fleet = options.source.fleet()?.conf(ttl).conf("verbosity=1");
     let duration = Duration::from_secs(60 * options.minutes);
     if options.volumes {
         return volumes::run(&fleet, backing, seed, duration);

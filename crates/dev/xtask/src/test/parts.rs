@@ -195,6 +195,7 @@ impl Part {
             etcd,
             volumes: self == Part::VolumeChaos,
             everyday: None,
+            source: crate::program_source::ProgramSource::BUILT,
         })
     }
 }

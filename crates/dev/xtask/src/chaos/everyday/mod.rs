@@ -30,7 +30,6 @@ mod system;
 mod upgrade;
 
 use std::fs;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -39,6 +38,7 @@ use integration::{Fleet, Version};
 
 use super::evidence::{note, save_machines};
 use super::interrupt::Interrupt;
+use crate::program_source::ProgramSource;
 use crate::{build, deps, previous_release};
 use cluster::ClusterSide;
 use cue::Cue;
@@ -71,22 +71,6 @@ pub(crate) struct Options {
     /// Leave out the example postgres-ha, which runs on a cluster of three
     #[arg(long, requires = "everyday")]
     no_patroni: bool,
-    /// Run the programs of an earlier release, such as 1.5.0
-    #[arg(long, value_name = "VERSION", requires = "everyday", value_parser = parse_release)]
-    release: Option<Version>,
-    /// Run fleetd and fleetctl from this directory, and build nothing
-    #[arg(
-        long,
-        value_name = "DIR",
-        requires = "everyday",
-        conflicts_with = "release"
-    )]
-    programs: Option<PathBuf>,
-}
-
-fn parse_release(number: &str) -> Result<Version> {
-    let found = Version::RELEASED.into_iter().find(|it| it.number == number);
-    found.context("no such release")
 }
 
 /// What a run plays.
@@ -135,25 +119,27 @@ impl Day {
 }
 
 /// Builds the programs that the options ask for, and plays their events.
-pub(super) fn run(options: &Options, seed: u64, duration: Duration) -> Result<()> {
+pub(super) fn run(
+    options: &Options,
+    source: &ProgramSource,
+    seed: u64,
+    duration: Duration,
+) -> Result<()> {
     let mut day = if options.events.is_empty() {
         println!("An ordinary day with seed {seed}");
         Day::seeded(seed, duration)
     } else {
         Day::listed(options.events.clone())?
     };
-    day.has_patroni = options.machines == 3 && !options.no_patroni && options.release.is_none();
+    day.has_patroni = options.machines == 3 && !options.no_patroni && source.release.is_none();
     deps::ensure(&[deps::BUILD, deps::LAB, deps::EVERYDAY, deps::PATRONI])?;
-    let programs = match (options.release, &options.programs) {
-        (Some(version), _) => Programs::released(version)?,
-        (None, Some(folder)) => Programs::present(Fleet::from_folder(folder.canonicalize()?)?),
-        (None, None) => {
-            build::build_fleet(build::default_profile())?;
-            if day.begins_with_upgrade {
-                previous_release::build(&[Version::PREVIOUS])?;
-            }
-            Programs::present(Fleet::built()?)
-        }
+    source.build()?;
+    if source.is_source_code() && day.begins_with_upgrade {
+        previous_release::build(&[Version::PREVIOUS])?;
+    }
+    let programs = match source.release {
+        Some(version) => Programs::released(version)?,
+        None => Programs::present(source.fleet()?),
     };
     compare(day, programs, options.machines.into())
 }

@@ -80,6 +80,13 @@ fn patiently<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
+/// Waits until the unit is settled, for a limited time. [`recover`] judges a unit that is not.
+pub(super) fn let_settle(cluster: &Cluster, unit: &Unit) {
+    if let Err(problem) = patiently(|| ensure_settled(cluster, unit)) {
+        note(&format!("{}: {problem:#}", unit.name));
+    }
+}
+
 /// Follows the advice of `fleetctl why` until the unit is settled.
 pub(super) fn recover(cluster: &Cluster, unit: &Unit, tally: &mut Tally) -> Result<()> {
     let (name, machine) = (unit.name, cluster.fleetctl_machine()?);

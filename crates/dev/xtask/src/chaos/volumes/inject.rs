@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::thread;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use integration::{Cluster, Machine};
 
+use super::hands::Repair;
 use super::sequence::{Action, Fault, Sequence};
-use super::workload::{UNITS, Unit};
-use super::{note, operate};
+use super::workload::{Mode, UNITS, Unit};
+use super::{check, note, operate};
 
 /// Makes a boot delete the volumes before fleetd starts.
 const DELETIONS: &str = "/etc/tmpfiles.d/lost-disk.conf";
@@ -30,6 +31,7 @@ pub(super) fn play(cluster: &Cluster, units: &mut [Unit], sequence: &Sequence) -
     let mut faults = Faults {
         cluster,
         active: VecDeque::new(),
+        repair: None,
     };
     units[sequence.unit].set_stop_time(sequence.stop_seconds)?;
     thread::scope(|scope| {
@@ -39,6 +41,21 @@ pub(super) fn play(cluster: &Cluster, units: &mut [Unit], sequence: &Sequence) -
             let command = match action {
                 Action::Inject(fault, offset) => {
                     faults.inject(fault, unit.machine(cluster, offset)?, units)?;
+                    None
+                }
+                Action::CutSameMachine => {
+                    let (_, machine) = *faults.active.back().context("no fault is active")?;
+                    faults.inject(Fault::LinkCut, machine, units)?;
+                    // repair the cable first, because fleetd starts slowly without its cluster
+                    faults.active.rotate_right(1);
+                    None
+                }
+                Action::Replicate => {
+                    if unit.last_start()?.1 != "replicate" {
+                        let apply = unit.prepare_apply(Mode::SMALLEST_IMAGE)?;
+                        operate(cluster.fleetctl_machine()?, &apply);
+                    }
+                    check::let_settle(cluster, unit);
                     None
                 }
                 Action::Repair => {
@@ -70,6 +87,8 @@ struct Faults<'a> {
     cluster: &'a Cluster,
     /// The oldest first.
     active: VecDeque<(Fault, &'a Machine)>,
+    /// The repair of the active [`Fault::Hand`]. A sequence has one at a time.
+    repair: Option<Repair>,
 }
 
 impl<'a> Faults<'a> {
@@ -114,6 +133,7 @@ impl<'a> Faults<'a> {
             }
             Fault::FullDisk => machine.fill_own_disk(),
             Fault::WrongClock(seconds) => shift_clock(machine, &format!("{seconds:+}")),
+            Fault::Hand(hand) => hand.apply(machine).map(|repair| self.repair = Some(repair)),
         }
     }
 
@@ -131,6 +151,7 @@ impl<'a> Faults<'a> {
             Fault::LinkCut => machine.heal(),
             Fault::FullDisk => machine.clear_own_disk(),
             Fault::WrongClock(_) => shift_clock(machine, ""),
+            Fault::Hand(_) => self.repair.take().map_or(Ok(()), |it| it.run(machine)),
         }
     }
 }

@@ -5,11 +5,13 @@
 //! |---|---|
 //! | `workload`, `writer.py` | the units, which log their acknowledged writes outside of the cluster |
 //! | `sequence` | the faults and commands of a seed |
+//! | `hands` | an operator's stops and signals, and their repair |
 //! | `inject` | plays a sequence and repairs its faults |
 //! | `check` | follows the advice of `why`, and looks for every acknowledged write |
 //! | `history` | finds second writers and silent starts on older data in the log |
 
 mod check;
+mod hands;
 mod history;
 mod inject;
 mod sequence;

@@ -14,6 +14,9 @@ use super::history::{History, MAX_LOSS_SECONDS, Writes, parse_writes};
 pub(super) const UNITS: [(&str, Mode); 2] =
     [("alpha", Mode::Follow), ("beta", Mode::SMALLEST_IMAGE)];
 
+/// The index of the unit that begins with a replicated volume.
+pub(super) const REPLICATED: usize = 1;
+
 /// A `VolumeSize=` that no machine can provide.
 pub(super) const TOO_MANY_MEGABYTES: u32 = 50_000;
 
@@ -145,15 +148,23 @@ impl Unit {
             .collect()
     }
 
+    /// The machine and the `VolumeMode=` with which the unit has started last.
+    pub(super) fn last_start(&self) -> Result<(String, String)> {
+        let start = self.log()?.lines().rev().find_map(|line| {
+            let mut words = line.strip_prefix("start ")?.split(' ').map(str::to_owned);
+            words.nth(1).zip(words.next())
+        });
+        start.context("the unit has never started")
+    }
+
     /// The machine that is `offset` places after the one on which the unit has started last.
     pub(super) fn machine<'a>(&self, cluster: &'a Cluster, offset: usize) -> Result<&'a Machine> {
-        let (log, machines) = (self.log()?, cluster.lab.machines());
-        let last = log
-            .lines()
-            .rev()
-            .find_map(|it| it.strip_prefix("start ")?.split(' ').nth(1));
-        let index = machines.iter().position(|it| Some(it.name()) == last);
-        Ok(&machines[(index.context("the unit has never started")? + offset) % machines.len()])
+        let ((last, _), machines) = (self.last_start()?, cluster.lab.machines());
+        let index = machines.iter().position(|it| it.name() == last);
+        Ok(
+            &machines[(index.context("the unit has started on no machine of the lab")? + offset)
+                % machines.len()],
+        )
     }
 
     /// Notes what a running machine has in complete states of the volume.

@@ -22,7 +22,7 @@ use crate::stories::{self, STORIES_PER_PROCESSOR, Story};
 use crate::test::programs;
 
 /// The releases whose stories run, newest first.
-const RELEASES: [Version; 3] = [Version::V1_5, Version::V1_4, Version::V1_3];
+const RELEASES: [Version; 4] = [Version::V1_6, Version::V1_5, Version::V1_4, Version::V1_3];
 
 /// Options of `cargo xtask earlier-stories`.
 #[derive(Args, Default)]

@@ -427,12 +427,14 @@ mod long {
         from_1_2_on_the_embedded_store: V1_2, EmbeddedStore;
         from_1_3_on_the_embedded_store: V1_3, EmbeddedStore;
         from_1_4_on_the_embedded_store: V1_4, EmbeddedStore;
+        from_1_5_on_the_embedded_store: V1_5, EmbeddedStore;
         from_1_0_on_etcd: V1_0, Etcd;
         from_1_1_on_etcd: V1_1, Etcd;
         from_1_2_on_etcd: V1_2, Etcd;
         from_1_3_on_etcd: V1_3, Etcd;
         from_1_4_on_etcd: V1_4, Etcd;
         from_1_5_on_etcd: V1_5, Etcd;
+        from_1_6_on_etcd: V1_6, Etcd;
     }
 
     crate::support::tests! {

@@ -20,6 +20,11 @@ fn recorded_cases_of_1_4_give_the_same_units() -> Result<()> {
 }
 
 #[test]
+fn recorded_cases_of_1_5_give_the_same_units() -> Result<()> {
+    compare_with_recording(Version::V1_5)
+}
+
+#[test]
 fn recorded_cases_of_the_previous_release_give_the_same_units() -> Result<()> {
     compare_with_recording(Version::PREVIOUS)
 }

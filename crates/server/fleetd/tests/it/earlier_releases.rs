@@ -3,6 +3,7 @@
 
 mod protocol_5;
 mod protocol_6;
+mod protocol_7;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -143,7 +144,30 @@ const V1_5: Release = Release {
     ..V1_4
 };
 
-const RELEASES: [Release; 6] = [V1_0, V1_1, V1_2, V1_3, V1_4, V1_5];
+/// The set `forum` is a project with the options that 1.6.0 has added for sites and volumes.
+const V1_6: Release = Release {
+    version: "1.6.0",
+    machine: "955d111a3c3d3058b9126dd4d33ca19b",
+    boot: "e9c3fa2c-b3db-48b0-b3fc-9f0fbb99900f/190353",
+    submitted: [1_799_083_223, 1_799_083_213],
+    new_units: &[
+        ("alert@.service", "inactive", ""),
+        ("blog.service", "launched", "blog"),
+        ("forum@.service", "inactive", "forum"),
+        ("forum@1.service", "launched", "forum"),
+        ("job.service", "launched", ""),
+        ("report.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+        ("staging--notes@.service", "inactive", "staging--notes"),
+        ("staging--notes@1.service", "launched", "staging--notes"),
+        ("staging--notes@2.service", "launched", "staging--notes"),
+        ("wiki.service", "launched", "wiki"),
+    ],
+    ..V1_5
+};
+
+const RELEASES: [Release; 7] = [V1_0, V1_1, V1_2, V1_3, V1_4, V1_5, V1_6];
 
 /// The units with their desired states and their sets.
 const UNITS: [(&str, &str, &str); 8] = [
@@ -186,7 +210,7 @@ async fn a_backup_of_each_release_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_files_is_restored() {
-    for release in [V1_2, V1_3, V1_4, V1_5] {
+    for release in [V1_2, V1_3, V1_4, V1_5, V1_6] {
         let dir = tempfile::tempdir().unwrap();
         let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
         unpack(&release.file("files.backup.gz"), &path);
@@ -206,6 +230,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
     }
     if release.version == V1_5.version {
         protocol_6::check_records(&store).await;
+    }
+    if release.version == V1_6.version {
+        protocol_7::check_records(&store).await;
     }
     let mut machine = TestMachine::new(release.machine, release.boot);
     machine.key_prefix = DEFAULT_PREFIX;
@@ -275,6 +302,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
     }
     if release.version == V1_5.version {
         protocol_6::check_answers(&machine).await;
+    }
+    if release.version == V1_6.version {
+        protocol_7::check_answers(&machine).await;
     }
     check_user(release, &machine).await;
     store.close().await.unwrap();

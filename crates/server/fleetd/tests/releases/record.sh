@@ -2,7 +2,7 @@
 # Creates the data of a release on m1, the only machine of a lab, and writes its files to /root/out.
 # README.md has the further steps.
 set -eux -o pipefail
-mkdir -p /root/out /root/{shop,blog,notes,wiki}
+mkdir -p /root/out /root/{shop,blog,notes,wiki,forum/source,forum/units}
 cd /root
 sleeps=$'[Service]\nExecStart=/bin/sleep infinity'
 
@@ -108,6 +108,35 @@ END
 systemd-run --unit=hook python3 /root/hook.py
 curl --silent --noproxy '*' --retry 20 --retry-delay 1 --retry-connrefused --data test http://127.0.0.1:9
 fleetctl cluster alarms enable http://127.0.0.1:9/hook
+
+# 1.6.0: a project, a blue-green update on a shared volume, options of sites, and the table of the names
+echo 'page of the project' >forum/source/index.html
+cat >forum/units/forum@.service <<'END'
+[Service]
+ExecStart=/bin/busybox httpd -f -p ${PORT_HTTP} -h /opt/fleet/%N/app
+Environment=TAG={{tag}} DATABASE=db.fleet.internal
+StateDirectory=forum
+
+[X-Fleet]
+Instances=1
+Project=../source
+Port=http:auto
+Domain=forum.example.com
+HealthCheck=http://localhost:${PORT_HTTP}/missing
+HealthCheckHost=forum.example.com
+HealthCheckMaxStatus=499
+NameCheck=forum-primary /bin/true
+VolumeMode=follow
+VolumeShared=yes
+UpdateOrder=blue-green
+UpdateSettleSec=0
+END
+fleetctl apply --set forum --var tag=1 forum/units
+fleetctl apply --set forum --var tag=2 forum/units
+echo '<h1>Back in a minute</h1>' >down.html
+fleetctl cluster front set forum.example.com --error-page down.html --access-log yes
+while [[ $(fleetctl resolve forum-primary; systemctl list-units --all) == *stand-in* ]]; do sleep 1; done
+fleetctl resolve forum-primary
 
 fleetctl cordon --reason 'kernel update' "$(cat /etc/machine-id)"
 cd out

@@ -76,7 +76,12 @@ impl Hand {
             }
             Hand::Kill(service, signal) => {
                 // sockets and finished services have no process, and `kill` takes 0 for its own group
-                let pid = |unit: &str| machine.main_pid(unit).ok().filter(|it| it != "0");
+                let pid = |unit: &str| {
+                    machine
+                        .main_pid(unit)
+                        .ok()
+                        .filter(|it| !matches!(&**it, "" | "0"))
+                };
                 let unit = service.among(&active, |unit| pid(unit).is_some());
                 unit.and_then(|unit| {
                     pids = pid(unit)?;

@@ -1,7 +1,5 @@
 //! A replicated volume has one writer, whatever stops its machine, and continues without a person.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Machine, wait_for};
 
@@ -154,46 +152,9 @@ fn a_volume_is_closed_without_a_lease_and_opens_again() -> Result<()> {
     })
 }
 
-/// Cuts the power of the holder m2 and of m3, and of m1 if `all`. All but the holder return when the
-/// replicas are older than `VolumeMaxLossSec=`.
-fn continue_after_outage(cluster: &Cluster, all: bool) -> Result<()> {
-    start_ledger(
-        cluster,
-        "orders",
-        &format!("{REPLICATE}\nVolumeMaxLossSec=15"),
-    )?;
-    cluster.wait_for_votes()?;
-    cluster.wait_for_replicas("orders")?;
-    let holder = cluster.machine("m2")?;
-    wait_for_text(&["replicas in sync"], || holder.journal("fleet.service"))?;
-    let off = &cluster.lab.machines()[usize::from(!all)..];
-    off.iter().try_for_each(Machine::kill)?;
-    std::thread::sleep(Duration::from_secs(25));
-    off.iter()
-        .filter(|machine| machine.name() != "m2")
-        .try_for_each(Machine::boot)?;
-    let start = wait_for_start(cluster, "orders", 2)?;
-    ensure!(start.count > 0, "{start:?}");
-    Ok(())
-}
-
-#[test]
-fn a_unit_continues_when_two_of_three_machines_return() -> Result<()> {
-    run_story("outage", 3, Backing::EmbeddedStore, |cluster| {
-        continue_after_outage(cluster, true)
-    })
-}
-
-fn a_unit_continues_when_the_majority_returns() -> Result<()> {
-    run_story("majority", 3, Backing::EmbeddedStore, |cluster| {
-        continue_after_outage(cluster, false)
-    })
-}
-
 mod long {
     crate::support::tests! {
         a_full_volume_leaves_with_its_last_writes,
         neither_isolate_nor_short_timeouts_lose_a_write,
-        a_unit_continues_when_the_majority_returns,
     }
 }

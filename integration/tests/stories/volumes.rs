@@ -1,6 +1,7 @@
 //! Data moves with its unit, is backed up, and survives its machine. A program counts its writes.
 
 mod going_back;
+mod late_holder;
 mod long;
 mod on_demand;
 mod one_writer;

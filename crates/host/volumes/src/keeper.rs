@@ -129,6 +129,9 @@ impl Keeper {
             self.pulling.inspect(volumes.ledger.volume(name)).await;
         }
         self.pulling.publish(volumes, name).await;
+        if self.pulling.has_heard_holder() || volumes.ledger.get(name).custody.has_image() {
+            volumes.note_contact(name).await;
+        }
         let is_connected = self.pulling.next_check().is_some();
         if let Some(is_down) = self.peers.look(volumes, name, is_connected).await {
             // the holder's state changes the replica's possible loss, so publish that again
@@ -497,6 +500,31 @@ impl Keeper {
 }
 
 impl Volumes {
+    /// Notes that this boot has heard from the holder of a replicated volume, or is the holder.
+    async fn note_contact(&self, name: &VolumeName) {
+        let Ok(membership) = self.membership() else {
+            return;
+        };
+        let boot_id = Some(membership.machine.boot_id);
+        if self.ledger.get(name).contact_boot_id != boot_id {
+            let noted = self
+                .ledger
+                .update(name, |entry| entry.contact_boot_id = boot_id);
+            if let Err(error) = noted.await {
+                tracing::debug!(volume = %name, %error, "cannot note the contact with a holder");
+            }
+        }
+    }
+
+    /// Whether this machine has booted since it last heard from the holder of a volume. False if
+    /// that is unknown, as right after an upgrade.
+    fn has_booted_since_contact(&self, name: &VolumeName) -> bool {
+        self.ledger.get(name).contact_boot_id.is_some_and(|noted| {
+            let membership = self.membership().ok();
+            membership.is_none_or(|own| own.machine.boot_id != noted)
+        })
+    }
+
     pub(crate) async fn run_keepers(&self) -> Infallible {
         let (mut changes, mut keepers, mut kept) =
             (self.changes(), JoinSet::new(), BTreeSet::new());

@@ -30,6 +30,9 @@ pub(crate) struct Entry {
     pub(crate) custody: Custody,
     /// Whether the machine may have an incoming directory or snapshots.
     pub(crate) has_copy: bool,
+    /// The boot in which the machine has last heard from the holder, or was the holder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) contact_boot_id: Option<String>,
 }
 
 pub(crate) type Entries = BTreeMap<VolumeName, Entry>;

@@ -166,6 +166,10 @@ fn wait_without_holder(situation: &Situation<'_>, record: &VolumeRecord) -> Plan
         None if *situation.succession == Succession::Unknown => {
             format!("checking whether it can take over from machine {holder}")
         }
+        None if *situation.succession == Succession::AwaitsBoot => format!(
+            "machine {holder} has its last writes, and gets two minutes to boot; \
+             \"fleetctl volume adopt\" continues at once with a replica"
+        ),
         None if record.lost => format!("machine {holder} has lost it; {WAYS_OUT}"),
         None => format!("its machine {holder} is offline; {WAYS_OUT}"),
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::volume::{VolumeMode, VolumeName};
+use model::volume::{State, VolumeMode, VolumeName, VolumeRecord};
 use model::{Cluster, MachineId};
 
 /// Whether the holder of a volume can send its directory.
@@ -16,6 +16,8 @@ pub enum Succession {
     /// The holder is lost. This machine has the newest replica of this generation, which is recent
     /// enough.
     Successor(u64),
+    /// This machine would be the successor, but the holder may still be booting.
+    AwaitsBoot,
     /// The holder is lost. This machine has a recent replica, and that machine a newer one.
     Behind(MachineId),
     /// The holder is lost, and this machine cannot take its place.
@@ -29,6 +31,11 @@ pub struct HolderAbsence {
     pub duration: Duration,
     /// Whether the holder's machine has just answered on the network.
     pub answers: bool,
+    /// Whether the successor has booted since it last heard from the holder. Both have then probably
+    /// lost their power, and the holder boots more slowly.
+    pub spans_boot: bool,
+    /// Whether an operator has removed the holder from the cluster.
+    pub is_removed: bool,
 }
 
 impl HolderAbsence {
@@ -40,9 +47,26 @@ impl HolderAbsence {
     /// How long a successor waits for a holder that answers, and is probably about to register again.
     const MAX: Duration = Duration::from_secs(15);
 
-    /// Whether the successor may take over.
-    pub fn is_final(self) -> bool {
-        self.duration >= if self.answers { Self::MAX } else { Self::MIN }
+    /// How much longer a successor waits for a holder that may be booting. The self-test of a
+    /// server takes that long.
+    const BOOT: Duration = Duration::from_secs(120);
+
+    /// Returns the succession that applies while the successor, whose snapshot is `replica`, must
+    /// still wait. None if it may take over.
+    pub fn postponement(self, record: &VolumeRecord, replica: Option<State>) -> Option<Succession> {
+        let has_more_writes = !record.lost && !record.is_complete(replica);
+        let boot_time = if self.spans_boot && has_more_writes && !self.is_removed {
+            Self::BOOT
+        } else {
+            Duration::ZERO
+        };
+        match self.duration.checked_sub(boot_time) {
+            None => Some(Succession::AwaitsBoot),
+            Some(rest) => {
+                let limit = if self.answers { Self::MAX } else { Self::MIN };
+                (rest < limit).then_some(Succession::Unknown)
+            }
+        }
     }
 }
 

@@ -13,8 +13,8 @@ use model::volume::{
 };
 use model::{Cluster, Machine, MachineId, RecordChange};
 use volume_plan::{
-    LagMeter, Location, LossMeter, Replication, expired, find_states, must_set_aside,
-    size_to_grow_to,
+    HolderAbsence, LagMeter, Location, LossMeter, Replication, expired, find_states,
+    must_set_aside, size_to_grow_to,
 };
 
 const MAX_LOSS: Duration = Duration::from_secs(30);
@@ -112,6 +112,7 @@ impl Player {
             ["disk-lost", machine] => {
                 (self.record().lost, self.entry(machine).absent) = (true, true)
             }
+            ["shutdown-at", it] => self.record().last_snapshot = state(it),
             ["stray-directory", machine] => self.entry(machine).absent = false,
             ["replica", machine, it, "day", day] => {
                 let replica =
@@ -239,6 +240,16 @@ impl Player {
                     .iter()
                     .map(ToString::to_string)
                     .collect()
+            }
+            ["take-over", it, "after", seconds, ref facts @ ..] => {
+                let absence = HolderAbsence {
+                    duration: Duration::from_secs(number(seconds)),
+                    answers: facts.contains(&"answers"),
+                    spans_boot: facts.contains(&"booted"),
+                    is_removed: facts.contains(&"removed"),
+                };
+                let postponement = absence.postponement(self.record(), state(it));
+                vec![postponement.map_or("yes".to_owned(), |it| format!("{it:?}"))]
             }
             ["successors"] => {
                 let successors = self.cluster.volumes.successors(&name(), MAX_LOSS, self.now);

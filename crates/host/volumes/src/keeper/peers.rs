@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::volume::{Ties, VolumeMode, VolumeName, VolumeRecord};
+use model::volume::{State, Ties, VolumeMode, VolumeName, VolumeRecord};
 use model::{Cluster, MachineId};
 use records::RecordKind;
 use tokio::time::Instant;
@@ -195,7 +195,9 @@ impl Peers {
             return Ok(None);
         }
         self.findings.succession = Succession::judge(&cluster, name, machine, mode, unix_time());
-        self.postpone_failover(volumes, record).await;
+        let replica = cluster.volumes.replicas.get(name);
+        let replica = replica.and_then(|replicas| replicas.get(machine)?.state());
+        self.postpone_failover(volumes, name, record, replica).await;
         match question {
             Question::Succession => {}
             Question::ValidDirectory => {
@@ -213,11 +215,16 @@ impl Peers {
         Ok(Some(self.findings.succession != Succession::HolderOnline))
     }
 
-    /// Postpones a failover until the holder's absence is final, by setting the succession to
-    /// `Unknown`. That takes `HolderAbsence::MIN`, and longer if the holder's machine still
-    /// answers, because it is probably about to register again. It is not asked if it has lost its
-    /// data (`lost`), or has shut down (`last_snapshot`).
-    async fn postpone_failover(&mut self, volumes: &Volumes, record: &VolumeRecord) {
+    /// Postpones a failover for as long as [`HolderAbsence`] says. `replica` is this machine's
+    /// snapshot. The holder's machine is not asked if it has lost its data (`lost`), or has shut
+    /// down (`last_snapshot`).
+    async fn postpone_failover(
+        &mut self,
+        volumes: &Volumes,
+        name: &VolumeName,
+        record: &VolumeRecord,
+        replica: Option<State>,
+    ) {
         let (succession, generation) = (&mut self.findings.succession, record.generation);
         if *succession == Succession::HolderOnline {
             self.down_since = None;
@@ -231,17 +238,19 @@ impl Peers {
         let mut absence = HolderAbsence {
             duration: since.elapsed(),
             answers: false,
+            spans_boot: volumes.has_booted_since_contact(name),
+            is_removed: is_removed(volumes, &record.machine),
         };
         let may_return = !record.lost && record.last_snapshot.is_none();
         // ask the holder's machine only once its silence would allow the failover
         if may_return
-            && absence.is_final()
+            && absence.postponement(record, replica).is_none()
             && let Some(cluster) = &volumes.cluster
         {
             absence.answers = cluster.answers(&record.machine, ANSWER_TIMEOUT).await;
         }
-        if !absence.is_final() {
-            *succession = Succession::Unknown;
+        if let Some(postponed) = absence.postponement(record, replica) {
+            *succession = postponed;
         }
     }
 
@@ -265,22 +274,14 @@ impl Peers {
             .failing_since
             .iter()
             .filter(|(_, since)| since.elapsed() > PATIENCE);
-        let members = volumes
-            .cluster
-            .as_ref()
-            .map(|cluster| cluster.access_list.other_members());
-        let is_removed = |id: &&MachineId| {
-            members
-                .as_ref()
-                .is_some_and(|members| members.iter().all(|(member, ..)| *member != **id))
-        };
+        let removed = record.replicas.iter().filter(|id| is_removed(volumes, id));
         let needs = ReplicaNeeds {
             units: ties.requirements().collect(),
             tied: first
                 .and_then(|first| volumes.record(first))
                 .map(|record| record.replicas),
             failed: failed.map(|(id, _)| id.clone()).collect(),
-            removed: record.replicas.iter().filter(is_removed).cloned().collect(),
+            removed: removed.cloned().collect(),
         };
         let is_settled = needs.are_met_by(&record.replicas);
         if is_settled && !self.has_unable_replica(volumes, &needs, record).await? {
@@ -334,4 +335,12 @@ impl Peers {
                 .or_insert_with(Instant::now);
         }
     }
+}
+
+/// Whether another machine is no longer a member. A cluster without certificates has no such list.
+fn is_removed(volumes: &Volumes, id: &MachineId) -> bool {
+    volumes.cluster.as_ref().is_some_and(|cluster| {
+        let members = cluster.access_list.other_members();
+        members.iter().all(|(member, ..)| member != id)
+    })
 }

@@ -69,6 +69,8 @@ struct Published {
 struct Running {
     pull: Pull,
     news: mpsc::Receiver<Result<News>>,
+    /// Whether a snapshot has begun to arrive in this pull.
+    is_receiving: bool,
     is_obstructed: bool,
     progress: Option<String>,
     _task: AbortOnDropHandle<()>,
@@ -108,6 +110,12 @@ impl Pulling {
 
     pub(super) fn replica(&self) -> Option<&Replica> {
         self.replica.as_ref()
+    }
+
+    /// Whether the holder has just sent or confirmed a snapshot, or is sending one.
+    pub(super) fn has_heard_holder(&self) -> bool {
+        let is_from_holder = |task: &Running| task.pull.replica.is_none() && task.is_receiving;
+        self.heard_at.is_some() || self.task.as_ref().is_some_and(is_from_holder)
     }
 
     /// After a failed pull, whether the cause seems to be the connection and not the data: the
@@ -172,6 +180,7 @@ impl Pulling {
         self.task = Some(Running {
             pull: pull.clone(),
             news,
+            is_receiving: false,
             is_obstructed: false,
             progress: None,
             _task,
@@ -230,7 +239,10 @@ impl Pulling {
                 self.note_replica(replica, is_from_holder);
             }
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
-            Ok(Some(Report::Receiving)) => self.note_receiving(&pull),
+            Ok(Some(Report::Receiving)) => {
+                task.is_receiving = true;
+                self.note_receiving(&pull);
+            }
             Ok(Some(Report::Obstructed)) => task.is_obstructed = true,
             Ok(Some(Report::CaughtUp)) => {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);

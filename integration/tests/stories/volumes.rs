@@ -2,6 +2,7 @@
 
 mod going_back;
 mod late_holder;
+mod left_behind;
 mod long;
 mod on_demand;
 mod one_writer;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::RecordChange;
 use model::volume::{CopyFailure, InventoryEntry, Replica, VolumeChange, VolumeName, VolumeRecord};
 
-use crate::{TestCluster, machine_id};
+use crate::{TestCluster, machine_id, unit};
 
 impl TestCluster {
     /// Carries out `volume NAME ...`.
@@ -70,7 +70,7 @@ impl TestCluster {
                 };
                 VolumeChange::Replica(name, machine_id(machine), Some(replica))
             }
-            ["used-on", machine, time] => {
+            ["used-on", machine, time, ref details @ ..] => {
                 let mut inventory = records
                     .inventories
                     .get(machine)
@@ -78,6 +78,8 @@ impl TestCluster {
                     .unwrap_or_default();
                 let entry = InventoryEntry {
                     used: time.parse().unwrap(),
+                    unit: details.first().map(|name| unit(name)),
+                    absent: details.contains(&"absent"),
                     ..InventoryEntry::default()
                 };
                 inventory.volumes.insert(name, entry);

@@ -12,7 +12,7 @@
 //! | `sites` | Do visitors reach each front, and has each domain instances on several machines? |
 //! | `backends` | Does the front reach an instance? Updates depend on that. |
 //! | `open_ports` | Does a unit listen in public without having said so? |
-//! | `lost_writes` | Has a failover lost writes? |
+//! | `lost_writes` | Has a failover lost writes, or a unit left them behind? |
 //! | `failover` | Would each unit work again after the failure of its machine? |
 //! | `volumes` | What would that failure leave of each volume? |
 //! | [`status`] | Is the cluster writable, and which machines may fail? |
@@ -68,7 +68,8 @@ pub fn problems(
     let probes = Probes::around(cluster, is_selected);
     let mut problems = machines::problems(cluster);
     problems.extend(units::unmet_needs(cluster, is_selected));
-    problems.extend(lost_writes::problems(cluster));
+    problems.extend(lost_writes::of_failovers(cluster));
+    problems.extend(lost_writes::left_behind(cluster));
     problems.extend(volumes::outside_links(cluster));
     problems.extend(open_ports::problems(cluster));
     problems.extend(units::down_units(cluster));

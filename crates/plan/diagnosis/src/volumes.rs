@@ -76,7 +76,7 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
 }
 
 /// The units that name each volume, on whichever machine.
-fn users_by_volume(cluster: &Cluster) -> BTreeMap<&VolumeName, Vec<&Unit>> {
+pub(crate) fn users_by_volume(cluster: &Cluster) -> BTreeMap<&VolumeName, Vec<&Unit>> {
     let mut users: BTreeMap<&VolumeName, Vec<&Unit>> = BTreeMap::new();
     for unit in cluster.units.values().filter(|it| !it.name.is_template()) {
         for name in unit.requirements.iter().flat_map(|it| it.volume_names()) {

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use os::time::unix_time;
 use prost::Message as _;
@@ -118,6 +119,7 @@ pub async fn copy_records(dir: &Path) -> Result<Option<MemoryLog>, Error> {
 #[boxed::future]
 pub async fn restore(backup: &Path, dir: &Path) -> Result<Option<PathBuf>, Error> {
     let (backup, dir) = (backup.to_owned(), dir.to_owned());
+    let floor = revision_by_clock(unix_time());
     run_blocking(move || {
         let mut state = read_state(&DiskLog::open_backup(&backup)?)?;
         state.replay(&Op::DeleteRange(DeleteRangeRequest {
@@ -126,7 +128,7 @@ pub async fn restore(backup: &Path, dir: &Path) -> Result<Option<PathBuf>, Error
             range_end: VOLATILE_PREFIX.replace('/', "0").into(),
             prev_kv: false,
         }));
-        replace(&dir, state)
+        replace(&dir, state, floor)
     })
     .await
 }
@@ -150,7 +152,7 @@ pub async fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
         };
         let state = read_state(&disk)?;
         drop(disk);
-        replace(&dir, state)
+        replace(&dir, state, 0)
     })
     .await
 }
@@ -237,9 +239,20 @@ fn read_state(disk: &DiskLog) -> Result<State, Error> {
     Ok(state)
 }
 
+/// The lowest revision with which a restore may begin at the time `now`.
+///
+/// An earlier restore may have skipped revisions on machines that are gone, so that neither the
+/// backup nor this machine knows of it. Only the clock then tells the later restore from the earlier
+/// one. Each minute since 2026 counts as one skip, which stays below 2^53 until 2043.
+fn revision_by_clock(now: Duration) -> i64 {
+    const START_OF_2026: u64 = 1_767_225_600;
+    let minutes = now.as_secs().saturating_sub(START_OF_2026) / 60;
+    i32::try_from(minutes).map_or(0, |minutes| i64::from(minutes) * SKIPPED_REVISIONS)
+}
+
 /// Replaces the store in `dir` with a new cluster that has the records of `state`. Its incarnation,
-/// the revision at which it begins, is above both `state` and the replaced store.
-fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
+/// the revision at which it begins, is above `state`, the replaced store and `floor`.
+fn replace(dir: &Path, mut state: State, floor: i64) -> Result<Option<PathBuf>, Error> {
     // Take the revision before the writes below. Other members compute it back from the
     // incarnation, in `last_shared_revision`.
     let last_revision = state.revision();
@@ -251,7 +264,10 @@ fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
     let copy_revision = replaced_disk.and_then(|disk| disk.revision().ok());
     let client_revision = client::read_view(dir).map(|view| view.incarnation);
     let replaced_revision = copy_revision.max(client_revision).unwrap_or(0);
-    let revision = last_revision.max(replaced_revision) + SKIPPED_REVISIONS;
+    let known_revision = last_revision.max(replaced_revision);
+    // skip whole multiples, on which `last_shared_revision` relies
+    let skips = (floor - known_revision).max(0) / SKIPPED_REVISIONS + 1;
+    let revision = known_revision + skips * SKIPPED_REVISIONS;
     state.restore_revision(revision);
     // no watch can continue across the gap
     state.replay(&Op::Compact(CompactionRequest {
@@ -293,6 +309,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_later_restore_on_another_machine_begins_above_the_earlier_one() {
+        let restore_at = |seconds| {
+            let parent = tempfile::tempdir().unwrap();
+            let dir = parent.path().join("store");
+            let floor = revision_by_clock(Duration::from_secs(seconds));
+            replace(&dir, State::default(), floor).unwrap();
+            incarnation::read(&read_state(&DiskLog::open(&dir).unwrap().unwrap()).unwrap())
+        };
+        let [unset_clock, first, second] = [0, 1_800_000_000, 1_800_000_060].map(restore_at);
+        assert!(unset_clock > SKIPPED_REVISIONS && first > unset_clock);
+        assert_eq!(second - first, SKIPPED_REVISIONS);
+        let backup = State::default().revision();
+        assert_eq!(
+            incarnation::last_shared_revision(second, backup + 300),
+            Some(backup)
+        );
+    }
+
+    #[test]
     fn a_store_is_replaced_whatever_its_directory_is_called() {
         for name in ["store", "store/", "store.new"] {
             let parent = tempfile::tempdir().unwrap();
@@ -303,7 +338,7 @@ mod tests {
             for number in 1..=MAX_KEPT as u64 {
                 std::fs::write(kept(&dir, number), "").unwrap();
             }
-            let previous = replace(&dir, State::default()).unwrap().unwrap();
+            let previous = replace(&dir, State::default(), 0).unwrap().unwrap();
             assert!(previous.join("data").exists(), "{name}");
             assert!(DiskLog::open(&dir).unwrap().is_some(), "{name}");
         }

@@ -32,6 +32,25 @@ pub enum ClaimOutcome {
     Malformed(String),
 }
 
+/// What a machine knows about its own claim on a unit, apart from the records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OwnClaim {
+    /// The machine has no fencing token. The unit may have run elsewhere since it had one.
+    None,
+    /// The unit is down, and still has this token.
+    Idle(i64),
+    /// The unit runs with this token.
+    InUse(i64),
+}
+
+impl OwnClaim {
+    /// Whether the claim with this revision is the one that the machine has got last. Any other
+    /// claim of its boot may come from a backup, and later ones may have had higher tokens.
+    fn is_at(self, revision: i64) -> bool {
+        matches!(self, OwnClaim::Idle(token) | OwnClaim::InUse(token) if token == revision)
+    }
+}
+
 impl Registry {
     /// Returns the comparison that no existing claim was written after `revision`.
     pub(crate) fn no_claim_since(&self, revision: i64) -> Compare {
@@ -54,17 +73,16 @@ impl Membership {
         assignment: Option<&Assignment>,
         gone_after: Duration,
     ) -> Result<ClaimOutcome, MemberError> {
-        let is_running = false;
-        self.claim_for(service, unit, assignment, gone_after, is_running)
+        self.claim_for(service, unit, assignment, gone_after, OwnClaim::None)
             .await
     }
 
-    /// Claims a unit for this boot of the machine. A claim that this boot already holds keeps its
-    /// fencing token, unless `stop_timeout` has changed.
+    /// Claims a unit for this boot of the machine. The unit keeps the fencing token in `own` if the
+    /// records still have that claim, unless `stop_timeout` has changed. Otherwise it gets a new one.
     ///
     /// The machine's schedule must contain `assignment` or, with `None`, no record of the unit. The
-    /// unit will be down at most `stop_timeout` after the machine's lease has expired. `is_running`
-    /// says that the unit runs under a claim of this boot: a malformed claim is overwritten then.
+    /// unit will be down at most `stop_timeout` after the machine's lease has expired. A malformed
+    /// claim is overwritten only for a unit that runs.
     ///
     /// # Errors
     /// [`MemberError::NotMember`] if the registration is not on this machine's lease any more.
@@ -74,9 +92,9 @@ impl Membership {
         unit: &UnitName,
         assignment: Option<&Assignment>,
         stop_timeout: Duration,
-        is_running: bool,
+        own: OwnClaim,
     ) -> Result<ClaimOutcome, MemberError> {
-        self.claim_for(unit, unit, assignment, stop_timeout, is_running)
+        self.claim_for(unit, unit, assignment, stop_timeout, own)
             .await
     }
 
@@ -121,7 +139,7 @@ impl Membership {
         unit: &UnitName,
         assignment: Option<&Assignment>,
         stop_timeout: Duration,
-        is_running: bool,
+        own: OwnClaim,
     ) -> Result<ClaimOutcome, MemberError> {
         let keyspace = &self.registry.keyspace;
         let claim_key = keyspace.key::<Claim>(claimed);
@@ -160,19 +178,22 @@ impl Membership {
             let record = find(&claim_key);
             let claim = record.and_then(|record| keyspace.decode::<Claim>(record));
             let is_malformed = record.is_some() && claim.is_none();
-            if is_malformed && !is_running {
+            if is_malformed && !matches!(own, OwnClaim::InUse(_)) {
                 return Ok(ClaimOutcome::Malformed(claim_key));
             }
             if let Some(claim) = claim {
-                if is_wanted(&claim.value) && is_assigned {
+                // an address has no token that could fall
+                let is_latest =
+                    response.succeeded() || own.is_at(claim.mod_revision) || claimed != unit;
+                if is_wanted(&claim.value) && is_assigned && is_latest {
                     return Ok(ClaimOutcome::Held(claim.mod_revision));
                 }
                 if claim.value.machine != self.machine.id {
                     return Ok(ClaimOutcome::HeldBy(claim.value.machine));
                 }
             }
-            // replace a claim of an earlier boot, a malformed one, or one for another assignment
-            // or unit file
+            // replace a claim of an earlier boot, a malformed or restored one, or one for another
+            // assignment or unit file
             if let Some(record) = record
                 && record.mod_revision() != replaced_revision
             {

@@ -73,7 +73,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
-pub use claims::ClaimOutcome;
+pub use claims::{ClaimOutcome, OwnClaim};
 pub use commit::CommitSummary;
 pub use conditions::{CheckWatch, OwnConditions};
 pub use copies::CopyWatch;

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::addresses::Addresses;
 use crate::fault::Fault;
 use crate::invariants::{
-    AcknowledgedWrites, QUIET_PERIOD, RetainedUnits, UndisturbedUnits, find_remains,
+    AcknowledgedWrites, QUIET_PERIOD, RetainedUnits, RisingTokens, UndisturbedUnits, find_remains,
     overlapping_invocations,
 };
 use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT, SimMachine};
@@ -75,6 +75,7 @@ pub(crate) struct SimCluster {
     pub(crate) backup: Option<MemoryLog>,
     pub(crate) undisturbed: UndisturbedUnits,
     pub(crate) retained: RetainedUnits,
+    pub(crate) tokens: RisingTokens,
     acknowledged: AcknowledgedWrites,
     releases: Releases,
     mirror: Mirror,
@@ -110,6 +111,7 @@ impl SimCluster {
             backup: None,
             undisturbed: UndisturbedUnits::default(),
             retained: RetainedUnits::default(),
+            tokens: RisingTokens::default(),
             acknowledged: AcknowledgedWrites::default(),
             releases,
             active_faults: Vec::new(),
@@ -318,6 +320,7 @@ impl SimCluster {
         }
         self.catch_up().await;
         let mut violations = vec![overlapping_invocations(&mut self.machines, &self.observer)];
+        violations.push(self.tokens.check(&self.machines));
         self.note_disturbed_machines();
         // if the store was killed, its last writes may not have been observed yet
         if self.store.is_running() {

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use agent::Directories;
+use unitfile::UnitName;
 
 /// The directory that has all files of a machine.
 #[derive(Debug)]
@@ -26,6 +27,13 @@ impl Disk {
 
     pub(crate) fn directories(&self) -> Directories {
         Directories::in_directory(&self.0)
+    }
+
+    /// The `$FLEET_FENCING_TOKEN` that a unit gets, if it has one.
+    pub(crate) fn fencing_token(&self, unit: &UnitName) -> Option<i64> {
+        let directory = self.directories().runtime_units;
+        let text = fs::read_to_string(directory.join(format!("{unit}.d/fleet-fence.env"))).ok()?;
+        text.split_once('=')?.1.trim().parse().ok()
     }
 
     /// Empties what is below `/run` on a real machine.

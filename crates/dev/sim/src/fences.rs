@@ -1,16 +1,17 @@
 //! Tests fencing while an [`Obstacle`] keeps systemd from stopping a fenced unit in time.
 //!
 //! The unit must never run twice. The fence guard must leave it alone as long as the lease is being
-//! renewed, including during a restart of fleetd.
+//! renewed, including during a restart of fleetd. Its fencing token must never fall, not even after a
+//! restore.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fleetd::daemon::Shutdown;
 use fleetd::lease::MAX_ABSENCE;
-use model::MachineId;
 use model::fence::MAX_CLOCK_DRIFT;
-use records::Registry;
+use model::{DesiredState, MachineId, Order, UnitRecord, Verb};
+use records::{Precondition, Registry, UnitWrite};
 use systemd::Systemd as _;
 use testkit::Rng;
 use tokio::time::{Instant, sleep};
@@ -49,6 +50,8 @@ enum Obstacle {
     Shutdown,
     /// fleetd restarts slowly.
     Restart,
+    /// The records return to a backup with an earlier claim.
+    Restore,
 }
 
 /// Tries each obstacle, mostly together with the loss of the lease.
@@ -59,6 +62,7 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
         Obstacle::SlowReload,
         Obstacle::Shutdown,
         Obstacle::Restart,
+        Obstacle::Restore,
     ] {
         if trace.violation().is_none() {
             Box::pin(try_obstacle(obstacle, rng, trace, stats)).await?;
@@ -87,6 +91,7 @@ async fn try_obstacle(
     let played = match (obstacle, loss) {
         (Obstacle::Shutdown, None) => Box::pin(shut_down_cleanly(&mut cluster, &holder)).await,
         (Obstacle::Restart, None) => Box::pin(restart_slowly(&mut cluster, &holder)).await,
+        (Obstacle::Restore, _) => Box::pin(restore_twice(&mut cluster, &holder)).await,
         _ => Box::pin(obstruct(&mut cluster, &holder, obstacle, loss)).await,
     };
     if let Err(error) = played {
@@ -169,7 +174,7 @@ async fn obstruct(
             .await?;
     }
     match obstacle {
-        Obstacle::SlowStop | Obstacle::StartJobs => {}
+        Obstacle::SlowStop | Obstacle::StartJobs | Obstacle::Restore => {}
         Obstacle::SlowReload => {
             systemd.set_reloading(true);
             cluster.machines[holder].hang_after(0);
@@ -212,6 +217,66 @@ async fn restart_slowly(cluster: &mut SimCluster, holder: &MachineId) -> Result<
     ensure_one_writer(cluster)
 }
 
+/// Lets the database get a later claim than a backup has, on its machine or on another. Then
+/// restores that backup twice, and restarts the database each time.
+async fn restore_twice(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
+    let backup = tempfile::NamedTempFile::new()?;
+    cluster.store.write_backup(backup.path()).await?;
+    cluster.observer.stop();
+    if cluster.rng.percent(50) {
+        let machine = cluster.machines.get_mut(holder).context("no machine")?;
+        machine.stop_fleetd(Shutdown::HandOver).await;
+        machine.start_fleetd().await;
+    } else {
+        request(cluster, DesiredState::Loaded, None).await?;
+        sleep(TTL).await;
+        request(cluster, DesiredState::Launched, None).await?;
+    }
+    observe(cluster, OBSERVATION).await?;
+    for serial in 1..=2 {
+        cluster.store.restore_file(backup.path()).await?;
+        observe(cluster, 2 * OBSERVATION).await?;
+        let verb = Verb::Restart;
+        request(
+            cluster,
+            DesiredState::Launched,
+            Some(Order { verb, serial }),
+        )
+        .await?;
+        observe(cluster, TTL).await?;
+    }
+    Ok(())
+}
+
+/// Writes the record of the database, as the API would.
+async fn request(cluster: &SimCluster, desired: DesiredState, order: Option<Order>) -> Result<()> {
+    let channel = cluster.store.reliable_channel();
+    let registry = Registry::from_channel(channel, KEY_PREFIX, REQUEST_TIMEOUT).await?;
+    let file = UnitFile::parse(DATABASE_FILE.as_bytes())?;
+    let write = UnitWrite {
+        name: DATABASE.parse()?,
+        precondition: Precondition::None,
+        record: UnitRecord {
+            order,
+            ..UnitRecord::new(file.hash(), desired)
+        },
+        file: Some(&file),
+        machine: None,
+    };
+    registry.put_units(&[write]).await?;
+    Ok(())
+}
+
+/// Checks the database for some time, at the end of which it must run.
+async fn observe(cluster: &mut SimCluster, duration: Duration) -> Result<()> {
+    let end = Instant::now() + duration;
+    while Instant::now() < end {
+        sleep(STEP).await;
+        ensure_one_writer(cluster)?;
+    }
+    machine_of_database(cluster).map(drop)
+}
+
 /// Shuts the machine down, and checks that the database runs until the worker has stopped. As with
 /// logind, systemd's shutdown may begin at any time while fleetd hands the units over.
 async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
@@ -242,5 +307,6 @@ async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Resu
 
 fn ensure_one_writer(cluster: &mut SimCluster) -> Result<()> {
     let violation = overlapping_invocations(&mut cluster.machines, &cluster.observer);
+    let violation = violation.or_else(|| cluster.tokens.check(&cluster.machines));
     violation.map_or(Ok(()), |violation| Err(anyhow::anyhow!(violation)))
 }

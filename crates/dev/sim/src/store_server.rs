@@ -1,8 +1,9 @@
 //! The cluster's store, which can be killed, restarted and restored from a backup.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use records::Channel;
 use store::{MemoryLog, Service, Store};
 use tokio::sync::watch;
@@ -63,6 +64,23 @@ impl StoreServer {
         self.kill().await;
         *self.lock_log() = backup;
         self.restart().await
+    }
+
+    /// Writes a backup to a file, as `fleetctl cluster backup` does.
+    pub(crate) async fn write_backup(&self, path: &Path) -> Result<()> {
+        let copy = Store::on(&self.backup()).await?;
+        copy.backup(path).await?;
+        Ok(copy.close().await?)
+    }
+
+    /// Continues with such a file, as `fleetctl cluster restore` does on a new machine.
+    pub(crate) async fn restore_file(&self, path: &Path) -> Result<()> {
+        let machine = tempfile::tempdir()?;
+        let directory = machine.path().join("store");
+        store::restore(path, &directory).await?;
+        let log = store::copy_records(&directory).await?;
+        self.restore(log.context("the restore has left no store")?)
+            .await
     }
 
     fn lock_log(&self) -> MutexGuard<'_, MemoryLog> {

@@ -19,6 +19,7 @@ use address::{AddressFiles, Grant};
 use agent_plan::{Claim, Failure, Subject, Wait};
 use model::Assignment;
 use model::address::address_service;
+use records::OwnClaim;
 use systemd::Systemd;
 use tokio::time::sleep;
 use unitfile::UnitName;
@@ -138,10 +139,9 @@ impl Addresses {
         need: &Grant,
     ) -> Result<(), Failure> {
         let ip = need.address.ip();
-        let is_in_use = false;
         let written = self
             .claims
-            .write(tenure, claim, assignment, is_in_use)
+            .write(tenure, claim, assignment, OwnClaim::None)
             .await;
         if let Err(failure) = written {
             let is_claimed_elsewhere = matches!(failure.wait(), Some(Wait::Address(..)));

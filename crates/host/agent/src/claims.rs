@@ -14,7 +14,7 @@ use agent_plan::{Claim, Failure, Subject, Wait};
 use model::Assignment;
 use model::address::address_of_service;
 use parking_lot::Mutex;
-use records::{Backoff, ClaimOutcome, Membership, Registry};
+use records::{Backoff, ClaimOutcome, Membership, OwnClaim, Registry};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -134,19 +134,18 @@ impl Claims {
         Ok(())
     }
 
-    /// Writes a claim, and returns its fencing token. `is_in_use` lets a fenced unit replace a malformed
-    /// claim.
+    /// Writes a claim, and returns its fencing token.
     pub(crate) async fn write(
         &self,
         tenure: &Tenure,
         claim: &Claim,
         assignment: Option<&Assignment>,
-        is_in_use: bool,
+        own: OwnClaim,
     ) -> Result<i64, Failure> {
         let (membership, Claim { name, unit, .. }) = (&tenure.membership, claim);
         let limit = claim.gone_after(membership.ttl)?;
         let outcome = match claim.subject {
-            Subject::Unit(_) => membership.claim(unit, assignment, limit, is_in_use).await,
+            Subject::Unit(_) => membership.claim(unit, assignment, limit, own).await,
             Subject::Address { .. } => {
                 let claimed = membership.claim_address(name, unit, assignment, limit);
                 claimed.await

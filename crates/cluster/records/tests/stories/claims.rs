@@ -5,7 +5,9 @@ use std::time::Duration;
 use model::Change;
 use model::ClaimExpiry;
 use model::EvictionReason;
-use records::{ClaimOutcome, Leadership, MemberError, Membership, Precondition, RecordKind};
+use records::{
+    ClaimOutcome, Leadership, MemberError, Membership, OwnClaim, Precondition, RecordKind,
+};
 use unitfile::{Hash, UnitName};
 
 use crate::fixtures::{TTL, assign, file, id, join, launched, lead, machine, unit, write};
@@ -35,7 +37,7 @@ async fn lease_is_shortened_only_without_claims(server: Server) {
     let m1 = machine("m1", "boot-1");
     let long = registry.join(&m1, TTL * 2).await.unwrap();
     let (_leader, db, hash) = assigned_to("m1", &long).await;
-    claim_db(&long, hash, false).await;
+    claim_db(&long, hash, OwnClaim::None).await;
     let kept = registry.join(&m1, TTL).await.unwrap();
     assert_eq!((kept.lease, kept.ttl), (long.lease, TTL * 2));
     kept.release(&db).await.unwrap();
@@ -64,7 +66,7 @@ async fn lease_ends_early_only_without_claims(server: Server) {
 
     let (_leader, db, hash) = assigned_to("m1", &member).await;
     let before_claim = read().await;
-    claim_db(&member, hash, false).await;
+    claim_db(&member, hash, OwnClaim::None).await;
     assert!(!expire(before_claim).await && !expire(read().await).await);
 
     member.release(&db).await.unwrap();
@@ -80,31 +82,42 @@ async fn one_machine_holds_a_claim(server: Server) {
     let registry = server.registry().await;
     let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
     let (mut leader, db, hash) = assigned_to("m1", &one).await;
-    let ClaimOutcome::Held(first) = claim_db(&one, hash, false).await else {
+    let ClaimOutcome::Held(first) = claim_db(&one, hash, OwnClaim::None).await else {
         panic!("the unit is assigned to this machine");
     };
     // as after a restart of fleetd
-    assert_eq!(claim_db(&one, hash, false).await, ClaimOutcome::Held(first));
+    assert_eq!(
+        claim_db(&one, hash, OwnClaim::Idle(first)).await,
+        ClaimOutcome::Held(first)
+    );
     assert_eq!(one.claims().await.unwrap()[&db], first);
+    // a claim for which the machine has no token, or another one, may come from a backup
+    let mut latest = first;
+    for own in [OwnClaim::None, OwnClaim::Idle(first)] {
+        let outcome = claim_db(&one, hash, own).await;
+        let recorded = one.claims().await.unwrap()[&db];
+        assert!(outcome == ClaimOutcome::Held(recorded) && recorded > latest);
+        latest = recorded;
+    }
 
     leader.commit(&[move_unit(hash)]).await.unwrap();
-    let held_by_first = claim_db(&two, hash, false).await;
+    let held_by_first = claim_db(&two, hash, OwnClaim::None).await;
     assert_eq!(held_by_first, ClaimOutcome::HeldBy(id("m1")));
     // the claim of another machine is not released
     two.release(&db).await.unwrap();
-    assert_eq!(claim_db(&two, hash, false).await, held_by_first);
+    assert_eq!(claim_db(&two, hash, OwnClaim::None).await, held_by_first);
     one.release(&db).await.unwrap();
-    let ClaimOutcome::Held(second) = claim_db(&two, hash, false).await else {
+    let ClaimOutcome::Held(second) = claim_db(&two, hash, OwnClaim::None).await else {
         panic!("no machine holds the claim");
     };
-    assert!(second > first);
+    assert!(second > latest);
 }
 
 async fn only_a_lost_machine_is_fenced_and_cannot_join_meanwhile(server: Server) {
     let registry = server.registry().await;
     let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
     let (mut leader, db, hash) = assigned_to("m1", &two).await;
-    claim_db(&one, hash, false).await;
+    claim_db(&one, hash, OwnClaim::None).await;
     let (m1, claims) = (
         id("m1"),
         registry.snapshot(&[RecordKind::Claims]).await.unwrap(),
@@ -122,7 +135,7 @@ async fn only_a_lost_machine_is_fenced_and_cannot_join_meanwhile(server: Server)
 
     leader.commit(&[move_unit(hash)]).await.unwrap();
     assert!(registry.release_claims_of(&m1, &claims, "").await.unwrap());
-    claim_db(&two, hash, false).await;
+    claim_db(&two, hash, OwnClaim::None).await;
     // a repeated request leaves the claim of the next machine alone
     assert!(registry.release_claims_of(&m1, &claims, "").await.unwrap());
     assert!(two.claims().await.unwrap().contains_key(&db));
@@ -138,7 +151,7 @@ async fn claim_follows_the_stop_timeout_of_the_unit_file(server: Server) {
     let assignment = launched(hash);
     let mut latest = 0;
     for timeout in [STOP_TIMEOUT, STOP_TIMEOUT * 20, STOP_TIMEOUT / 2] {
-        let claim = one.claim(&db, Some(&assignment), timeout, false);
+        let claim = one.claim(&db, Some(&assignment), timeout, OwnClaim::None);
         let ClaimOutcome::Held(token) = claim.await.unwrap() else {
             panic!("the unit is assigned to this machine");
         };
@@ -157,7 +170,7 @@ async fn assignment_of_another_release_can_be_claimed(server: Server) {
     for (state, can_be_claimed) in [("loaded", false), ("launched", true)] {
         let assignment = format!(r#"{{"color":1,"hash":"{hash}","desired":"{state}"}}"#);
         server.put("schedule/m1/db.service", &assignment).await;
-        let claim = claim_db(&one, hash, false).await;
+        let claim = claim_db(&one, hash, OwnClaim::None).await;
         assert_eq!(matches!(claim, ClaimOutcome::Held(_)), can_be_claimed);
     }
 }
@@ -166,7 +179,7 @@ async fn unassigned_unit_cannot_be_claimed(server: Server) {
     let registry = server.registry().await;
     let one = join(&registry, "m1").await;
     let (db, hash) = (unit("db.service"), file("db").hash());
-    let claim = claim_db(&one, hash, false).await;
+    let claim = claim_db(&one, hash, OwnClaim::None).await;
     assert_eq!(claim, ClaimOutcome::NotAssigned);
     registry
         .put_units(&[write("db.service", &file("db"), Precondition::Absent)])
@@ -177,7 +190,7 @@ async fn unassigned_unit_cannot_be_claimed(server: Server) {
         .commit(&[assign("db.service", "m1", file("other").hash())])
         .await
         .unwrap();
-    let claim = claim_db(&one, hash, false).await;
+    let claim = claim_db(&one, hash, OwnClaim::None).await;
     assert_eq!(
         claim,
         ClaimOutcome::NotAssigned,
@@ -189,7 +202,7 @@ async fn unassigned_unit_cannot_be_claimed(server: Server) {
             &db,
             Some(&launched(file("other").hash())),
             STOP_TIMEOUT,
-            false,
+            OwnClaim::None,
         )
         .await;
     assert!(matches!(claim, Err(MemberError::NotMember(_))), "{claim:?}");
@@ -201,27 +214,35 @@ async fn claim_ends_with_the_assignment(server: Server) {
     let registry = server.registry().await;
     let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
     let (mut leader, _, hash) = assigned_to("m1", &one).await;
-    let held = claim_db(&one, hash, false).await;
+    let ClaimOutcome::Held(token) = claim_db(&one, hash, OwnClaim::None).await else {
+        panic!("the unit is assigned to this machine");
+    };
     leader.commit(&[move_unit(hash)]).await.unwrap();
-    assert_eq!(claim_db(&one, hash, false).await, ClaimOutcome::NotAssigned);
     assert_eq!(
-        claim_db(&two, hash, false).await,
+        claim_db(&one, hash, OwnClaim::Idle(token)).await,
+        ClaimOutcome::NotAssigned
+    );
+    assert_eq!(
+        claim_db(&two, hash, OwnClaim::None).await,
         ClaimOutcome::HeldBy(id("m1"))
     );
     let back = assign("db.service", "m1", hash);
     leader.commit(&[back]).await.unwrap();
-    assert_eq!(claim_db(&one, hash, false).await, held);
+    assert_eq!(
+        claim_db(&one, hash, OwnClaim::Idle(token)).await,
+        ClaimOutcome::Held(token)
+    );
 }
 
 async fn claim_of_an_earlier_boot_is_replaced(server: Server) {
     let registry = server.registry().await;
     let one = join(&registry, "m1").await;
     let (_, _, hash) = assigned_to("m1", &one).await;
-    let before = claim_db(&one, hash, false).await;
+    let before = claim_db(&one, hash, OwnClaim::None).await;
     one.leave().await.unwrap();
     let booted = registry.join(&machine("m1", "boot-2"), TTL).await.unwrap();
     assert!(booted.claims().await.unwrap().is_empty());
-    let after = claim_db(&booted, hash, false).await;
+    let after = claim_db(&booted, hash, OwnClaim::None).await;
     let (ClaimOutcome::Held(before), ClaimOutcome::Held(after)) = (before, after) else {
         panic!("the machine holds both claims");
     };
@@ -236,7 +257,7 @@ async fn a_copy_of_a_machine_joins_only_after_its_claims_have_expired(server: Se
     };
     let claim_and_vanish = async |member: Membership, stop_timeout| {
         let db = unit("db.service");
-        let claimed = member.claim(&db, None, stop_timeout, false).await;
+        let claimed = member.claim(&db, None, stop_timeout, OwnClaim::None).await;
         assert!(matches!(claimed, Ok(ClaimOutcome::Held(_))), "{claimed:?}");
         member.leave().await.unwrap();
     };
@@ -255,7 +276,7 @@ async fn claim_expires_after_the_stop_timeout_of_a_lost_machine(server: Server) 
     let registry = server.registry().await;
     let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
     let (leader, db, hash) = assigned_to("m2", &one).await;
-    claim_db(&two, hash, false).await;
+    claim_db(&two, hash, OwnClaim::None).await;
     let mut mirror = registry.mirror().await;
     let mut expiry = ClaimExpiry::default();
     let start = Duration::from_secs(1000);
@@ -287,7 +308,7 @@ async fn claim_without_a_stop_timeout_never_expires(server: Server) {
     let one = join(&registry, "m1").await;
     let (_, db, hash) = assigned_to("m1", &one).await;
     let claim = one
-        .claim(&db, Some(&launched(hash)), Duration::MAX, false)
+        .claim(&db, Some(&launched(hash)), Duration::MAX, OwnClaim::None)
         .await;
     assert!(matches!(claim, Ok(ClaimOutcome::Held(_))), "{claim:?}");
     one.leave().await.unwrap();
@@ -303,7 +324,7 @@ async fn machine_that_returns_keeps_its_claim(server: Server) {
     let registry = server.registry().await;
     let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
     let (leader, db, hash) = assigned_to("m2", &one).await;
-    claim_db(&two, hash, false).await;
+    claim_db(&two, hash, OwnClaim::None).await;
     two.leave().await.unwrap();
     let cluster = registry.mirror().await.cluster().clone();
     let mut expiry = ClaimExpiry::default();
@@ -322,24 +343,24 @@ async fn malformed_claim_excludes_other_machines(server: Server) {
     let registry = server.registry().await;
     let (one, two) = (join(&registry, "m1").await, join(&registry, "m2").await);
     let (mut leader, db, hash) = assigned_to("m1", &one).await;
-    claim_db(&one, hash, false).await;
+    claim_db(&one, hash, OwnClaim::None).await;
     let malformed = ClaimOutcome::Malformed(format!("{PREFIX}claim/db.service"));
 
     server.put("claim/db.service", "!").await;
-    let claim = claim_db(&one, hash, false).await;
+    let claim = claim_db(&one, hash, OwnClaim::None).await;
     assert_eq!(
         claim, malformed,
         "a machine that does not run the unit cannot know who does"
     );
-    let claim = claim_db(&one, hash, true).await;
+    let claim = claim_db(&one, hash, OwnClaim::InUse(1)).await;
     assert!(matches!(claim, ClaimOutcome::Held(_)), "{claim:?}");
 
     server.put("claim/db.service", "!").await;
     leader.commit(&[move_unit(hash)]).await.unwrap();
-    let claim = claim_db(&two, hash, false).await;
+    let claim = claim_db(&two, hash, OwnClaim::None).await;
     assert_eq!(claim, malformed);
     one.release(&db).await.unwrap();
-    let claim = claim_db(&two, hash, false).await;
+    let claim = claim_db(&two, hash, OwnClaim::None).await;
     assert!(matches!(claim, ClaimOutcome::Held(_)), "{claim:?}");
 }
 
@@ -353,10 +374,10 @@ async fn assigned_to(machine: &str, member: &Membership) -> (Leadership, UnitNam
 }
 
 /// Claims `db.service` for a machine.
-async fn claim_db(member: &Membership, hash: Hash, is_running: bool) -> ClaimOutcome {
+async fn claim_db(member: &Membership, hash: Hash, own: OwnClaim) -> ClaimOutcome {
     let (db, assignment) = (unit("db.service"), launched(hash));
     let claim = member
-        .claim(&db, Some(&assignment), STOP_TIMEOUT, is_running)
+        .claim(&db, Some(&assignment), STOP_TIMEOUT, own)
         .await;
     claim.unwrap()
 }

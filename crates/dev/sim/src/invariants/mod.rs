@@ -6,6 +6,7 @@ mod acknowledged_writes;
 mod last_ready;
 mod mass_failure;
 mod removed_units;
+mod rising_tokens;
 mod single_copy;
 mod undisturbed_units;
 
@@ -13,5 +14,6 @@ pub(crate) use acknowledged_writes::AcknowledgedWrites;
 pub(crate) use last_ready::LastReady;
 pub(crate) use mass_failure::RetainedUnits;
 pub(crate) use removed_units::find_remains;
+pub(crate) use rising_tokens::RisingTokens;
 pub(crate) use single_copy::overlapping_invocations;
 pub(crate) use undisturbed_units::{QUIET_PERIOD, UndisturbedUnits};

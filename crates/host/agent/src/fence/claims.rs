@@ -11,6 +11,7 @@ use agent_plan::{Claim, Failure, Subject, Wait};
 use fence_guard::Resource;
 use model::activity::PAUSE_REASON;
 use model::{Assignment, Requirements};
+use records::OwnClaim;
 use unitfile::UnitName;
 
 use super::Fence;
@@ -41,10 +42,12 @@ impl Fence {
         let new_token = if runs_under_claim {
             None
         } else {
-            let written = self
-                .claims
-                .write(&tenure, claim, assignment, is_in_use)
-                .await;
+            let own = match self.files.read_token(name) {
+                Some(token) if is_running => OwnClaim::InUse(token),
+                Some(token) => OwnClaim::Idle(token),
+                None => OwnClaim::None,
+            };
+            let written = self.claims.write(&tenure, claim, assignment, own).await;
             let is_claimed_elsewhere = matches!(
                 written.as_ref().map_err(Failure::wait),
                 Err(Some(Wait::Claim(_)))

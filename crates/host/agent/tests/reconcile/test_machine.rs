@@ -306,7 +306,7 @@ impl TestMachine {
         self.registry.put_units(&[write]).await.unwrap();
         self.commit(vec![assign]).await;
         let claim = member
-            .claim(&unit(name), Some(&assignment), TTL, false)
+            .claim(&unit(name), Some(&assignment), TTL, records::OwnClaim::None)
             .await
             .unwrap();
         assert!(matches!(claim, ClaimOutcome::Held(_)));

@@ -20,6 +20,7 @@ use crate::unit_files::own_services::guard_service;
 use crate::unit_files::{FileError, UnitFiles, escape_specifiers, remove_file, write_if_changed};
 
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
+const TOKEN_ASSIGNMENT: &str = "FLEET_FENCING_TOKEN=";
 const TOKEN: DropIn = DropIn::Runtime(TOKEN_NAME);
 
 pub(super) struct FenceHook;
@@ -91,7 +92,7 @@ impl UnitFiles {
         file: &UnitFile,
         token: i64,
     ) -> Result<bool, FileError> {
-        let environment = format!("FLEET_FENCING_TOKEN={token}\n");
+        let environment = format!("{TOKEN_ASSIGNMENT}{token}\n");
         self.write_drop_in(name, TOKEN, &environment)?;
         self.write_fence(name, file)
     }
@@ -100,6 +101,12 @@ impl UnitFiles {
     /// neither released it nor lost it to the guard.
     pub(crate) fn has_token(&self, name: &UnitName) -> bool {
         self.drop_in_path(name, TOKEN).exists()
+    }
+
+    /// Returns the fencing token of a unit, if it has one.
+    pub(crate) fn read_token(&self, name: &UnitName) -> Option<i64> {
+        let text = fs::read_to_string(self.drop_in_path(name, TOKEN)).ok()?;
+        text.strip_prefix(TOKEN_ASSIGNMENT)?.trim().parse().ok()
     }
 
     /// Removes the fencing token, so that the unit cannot be started, not even with systemctl.

@@ -10,11 +10,61 @@ use std::time::Duration;
 use model::MachineId;
 use model::volume::{InSync, VolumeName, VolumeRecord, VolumeRecords};
 
+/// The holder sends a replica no older snapshot than this, unless the volume is unchanged since.
+pub const FRESH_SNAPSHOT: Duration = Duration::from_secs(3);
+
 /// Measures on the holder how far the replicas of one volume are behind.
 #[derive(Debug, Clone, Default)]
 pub struct LagMeter {
-    /// For each replica, its latest snapshot, and an upper bound of its lag at the latest look.
-    lags: BTreeMap<MachineId, (u64, Duration)>,
+    /// The sum of the times between the looks. No step of the holder's clock affects it.
+    clock: Duration,
+    replicas: BTreeMap<MachineId, Sighting>,
+}
+
+/// A replica at the latest look that has found it.
+#[derive(Debug, Clone, Copy)]
+struct Sighting {
+    at: Duration,
+    snapshot: u64,
+    /// An upper bound of its lag.
+    lag: Duration,
+    /// The latest look at which it had an earlier snapshot.
+    was_earlier_at: Option<Duration>,
+}
+
+impl Sighting {
+    fn lag_at(&self, time: Duration) -> Duration {
+        self.lag + time.saturating_sub(self.at)
+    }
+
+    /// Returns the sighting that follows this one. `new` has the lag that the number of its snapshot
+    /// suggests, which is too high after the holder's clock was set back.
+    ///
+    /// The order of events gives another bound. The holder chooses a snapshot only when the replica
+    /// has stored the previous one. If looks find snapshots 7, 8 and 9, then 9 was chosen after the
+    /// look that has found 7.
+    fn followed_by(self, new: Sighting) -> Sighting {
+        let grown = self.lag_at(new.at);
+        if new.snapshot == self.snapshot {
+            return Sighting {
+                at: new.at,
+                lag: grown,
+                ..self
+            };
+        }
+        if new.snapshot < self.snapshot {
+            // the replica has lost snapshots, so the earlier looks prove nothing
+            return new;
+        }
+        let by_order = self.was_earlier_at.map_or(Duration::MAX, |time| {
+            new.at.saturating_sub(time) + FRESH_SNAPSHOT
+        });
+        Sighting {
+            lag: new.lag.min(grown).min(by_order),
+            was_earlier_at: Some(self.at),
+            ..new
+        }
+    }
 }
 
 impl LagMeter {
@@ -32,21 +82,29 @@ impl LagMeter {
         (max_loss, epoch): (Duration, u64),
         (elapsed, now): (Duration, Duration),
     ) -> Option<InSync> {
-        self.lags.values_mut().for_each(|(_, lag)| *lag += elapsed);
+        self.clock += elapsed;
         for (machine, replica) in records.replicas_of(name) {
-            let lag = match self.lags.get(machine) {
-                _ if replica.current => Duration::ZERO,
-                // without a new snapshot, the lag has grown by `elapsed`
-                Some(&(snapshot, lag)) if snapshot == replica.snapshot => lag,
+            let new = Sighting {
+                at: self.clock,
+                snapshot: replica.snapshot,
                 // the number of a snapshot is its time in milliseconds
-                _ => now.abs_diff(Duration::from_millis(replica.snapshot)),
+                lag: now.abs_diff(Duration::from_millis(replica.snapshot)),
+                was_earlier_at: None,
             };
-            self.lags.insert(machine.clone(), (replica.snapshot, lag));
+            let known = self.replicas.get(machine);
+            let mut sighting = known.map_or(new, |known| known.followed_by(new));
+            if replica.current {
+                sighting.lag = Duration::ZERO;
+            }
+            self.replicas.insert(machine.clone(), sighting);
         }
         // leave a margin of two intervals: one until the next look, and one for a restart of fleetd
         // or a change of the holder
         let limit = max_loss.checked_sub(2 * LagMeter::interval(max_loss))?;
-        let recent = self.lags.iter().filter(|(_, (_, lag))| *lag <= limit);
+        let recent = self
+            .replicas
+            .iter()
+            .filter(|(_, sighting)| sighting.lag_at(self.clock) <= limit);
         Some(InSync {
             machines: recent.map(|(machine, _)| machine.clone()).collect(),
             max_loss,

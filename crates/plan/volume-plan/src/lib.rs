@@ -50,7 +50,7 @@ mod succession;
 
 pub use adoption::{Found, Location, choose_machine, find_states, machine_for_new_data};
 pub use custody::{Claim, Custody, Reason, Source, Stamp};
-pub use in_sync::LagMeter;
+pub use in_sync::{FRESH_SNAPSHOT, LagMeter};
 pub use loss::LossMeter;
 pub use replicas::ReplicaNeeds;
 pub use replication::Replication;

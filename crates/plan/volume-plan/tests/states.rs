@@ -113,6 +113,7 @@ impl Player {
                 (self.record().lost, self.entry(machine).absent) = (true, true)
             }
             ["shutdown-at", it] => self.record().last_snapshot = state(it),
+            ["clock-back", seconds] => self.now -= Duration::from_secs(number(seconds)),
             ["stray-directory", machine] => self.entry(machine).absent = false,
             ["replica", machine, it, "day", day] => {
                 let replica =

@@ -34,7 +34,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Up to this age, a snapshot that was taken for one replica is also sent to the others. Without a
 /// common snapshot, two replicas would need a full copy after a failover.
-const SHARED_FOR: Duration = Duration::from_secs(3);
+const SHARED_FOR: Duration = volume_plan::FRESH_SNAPSHOT;
 
 /// The size of the length that precedes each chunk of a stream.
 const LENGTH_BYTES: usize = size_of::<u32>();

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use model::volume::VolumeName;
 
-use volume_plan::space::Space;
+use volume_plan::space::{Reservation, Space};
 
 use crate::files::space;
 
@@ -32,6 +32,15 @@ pub(crate) fn size(volume: &VolumeName) -> Option<u64> {
     fs::metadata(file(volume))
         .ok()
         .map(|metadata| metadata.len())
+}
+
+/// The space that the image of a volume has on the disk, if there is an image.
+pub(crate) fn reservation(volume: &VolumeName) -> Option<Reservation> {
+    let metadata = fs::metadata(file(volume)).ok()?;
+    Some(Reservation {
+        size: metadata.len(),
+        allocated: metadata.blocks() * 512,
+    })
 }
 
 /// Whether the directory is a link that leads out of fleetd's sandbox, as into `/home`. Only tasks then

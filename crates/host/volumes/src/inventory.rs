@@ -20,6 +20,7 @@ use model::volume::{
 use os::file_watch::{AddWatchFlags, FileWatch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+use volume_plan::space::Space;
 
 use crate::files::{has_entries, size};
 use crate::ledger::{Entries, Entry};
@@ -79,10 +80,12 @@ impl Volumes {
         }
     }
 
-    /// Deletes the directories whose time has come, and frees space in full images.
+    /// Deletes the directories whose time has come, frees space in full images, and keeps the space
+    /// of all images reserved.
     pub(crate) async fn keep_freeing_space(&self) -> Infallible {
         self.mount_images().await;
         loop {
+            self.renew_reservations().await;
             sleep(INTERVAL).await;
             let inventory = self
                 .records
@@ -95,6 +98,22 @@ impl Volumes {
                     tracing::warn!(volume = %name, %error, "cannot free space");
                 }
             }
+        }
+    }
+
+    /// Reserves the space again that `fstrim` has taken from images.
+    async fn renew_reservations(&self) {
+        let entries = self.ledger.entries.borrow().clone();
+        let is_short = |name: &&VolumeName| {
+            images::reservation(name).is_some_and(|reservation| reservation.missing() > 0)
+        };
+        for name in entries.keys().filter(is_short) {
+            let task = Task::Upkeep(self.ledger.volume(name), Upkeep::Reserve);
+            // the inventory reports a disk that lacks the space
+            if let Err(error) = task.run().await {
+                tracing::debug!(volume = %name, %error, "cannot reserve the space of an image");
+            }
+            self.disks_changed.notify_one();
         }
     }
 
@@ -150,12 +169,18 @@ impl Volumes {
         let records = self.records.borrow().clone();
         let published = records.inventories.get(&self.machine).cloned();
         let (volumes, inotify) = spawn_blocking(move || scan(&entries, &records)).await?;
+        let room = images::disk().map_or(u64::MAX, Space::room);
         let sizes = self
             .ledger
             .entries
             .borrow()
             .keys()
-            .filter_map(|name| Some((name.clone(), images::size(name)?)))
+            .filter_map(|name| {
+                Some((
+                    name.clone(),
+                    images::reservation(name)?.size_to_publish(room),
+                ))
+            })
             .collect();
         let is_known = |name: &VolumeName| volumes.contains_key(name) || images::may_exist(name);
         // drop the ledger's entries of unused, unmanaged volumes of which nothing is left on the

@@ -124,6 +124,8 @@ pub(crate) enum Upkeep {
     PrepareEmpty,
     /// Frees space in an image that is nearly full.
     MakeRoom,
+    /// Reserves all space of the image again.
+    Reserve,
     /// Deletes the volume with all that belongs to it.
     Remove,
     /// Deletes all that was set aside.

@@ -14,6 +14,32 @@ pub struct Space {
     pub total: u64,
 }
 
+/// The space that an image has on its disk. `fstrim` in a volume gives the unused part away.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Reservation {
+    /// The size of the image.
+    pub size: u64,
+    /// The bytes of it that have blocks on the disk.
+    pub allocated: u64,
+}
+
+impl Reservation {
+    /// The bytes that must be reserved again.
+    pub fn missing(self) -> u64 {
+        self.size.saturating_sub(self.allocated)
+    }
+
+    /// The size to publish on a disk with this room. An image that cannot get its space back counts
+    /// only with the space that it has, so that the status reports the shortfall.
+    pub fn size_to_publish(self, room: u64) -> u64 {
+        if self.missing() > room {
+            self.allocated
+        } else {
+            self.size
+        }
+    }
+}
+
 /// How full an image is. With each level, the machine frees more of the space that it uses only to
 /// save time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

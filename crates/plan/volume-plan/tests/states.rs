@@ -12,6 +12,7 @@ use model::volume::{
     VolumeRecord, shortfalls,
 };
 use model::{Cluster, Machine, MachineId, RecordChange};
+use volume_plan::space::Reservation;
 use volume_plan::{
     HolderAbsence, LagMeter, Location, LossMeter, Replication, expired, find_states,
     must_set_aside, size_to_grow_to,
@@ -142,6 +143,15 @@ impl Player {
                 let inventory = self.inventory(machine);
                 inventory.images.insert(name(), number(size) << 20);
                 (inventory.room, inventory.can_replicate) = (Some(number(room) << 20), true);
+            }
+            ["trim", machine, "to", allocated] => {
+                let inventory = self.inventory(machine);
+                let reservation = Reservation {
+                    size: inventory.images[&name()],
+                    allocated: number(allocated) << 20,
+                };
+                let size = reservation.size_to_publish(inventory.room.unwrap());
+                inventory.images.insert(name(), size);
             }
             ["replica", machine, "offline"] => {
                 self.cluster

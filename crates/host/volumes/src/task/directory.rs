@@ -274,6 +274,7 @@ pub(super) fn carry_out_upkeep(place: &Place, upkeep: Upkeep) -> Result<()> {
             report(&Report::Prepared(offer_restored(place)?))
         }
         Upkeep::MakeRoom => make_room(place),
+        Upkeep::Reserve => Pool::renew_reservation(&place.name),
         Upkeep::Remove => remove_all(place),
         Upkeep::RemoveOld => remove_old(place),
         Upkeep::Expire(expired) => {

@@ -147,6 +147,17 @@ impl Pool {
         Ok(())
     }
 
+    /// Fills the holes in the image of a volume with reserved blocks. Its content stays the same.
+    pub(super) fn renew_reservation(volume: &VolumeName) -> Result<()> {
+        images::reservation(volume).map_or(Ok(()), |reservation| {
+            reserve(
+                &images::file(volume),
+                reservation.missing(),
+                reservation.size,
+            )
+        })
+    }
+
     /// Lets a full image grow a little, so that a state in it can be set aside.
     pub(super) fn ensure_headroom(&self) {
         if space(&self.root).is_ok_and(|space| space.free < HEADROOM) {

@@ -79,3 +79,25 @@ fn a_full_volume_recovers_when_data_is_deleted() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn the_space_of_a_volume_is_reserved_again_after_fstrim() -> Result<()> {
+    const IS_RESERVED: &str = "test $(du -m /var/lib/fleet-volumes/idle-*.img | cut -f1) -ge 300";
+    run_story("volume-trim", 1, Backing::EmbeddedStore, |cluster| {
+        let holder = start_idle(cluster)?;
+        let fill = "head -c 9M /dev/urandom >/var/lib/idle/data; cksum /var/lib/idle/data";
+        let sum = shell(cluster, &holder, fill)?;
+        shell(
+            cluster,
+            &holder,
+            &format!("sync /var/lib/idle/data; fstrim /var/lib/idle; ! {IS_RESERVED}"),
+        )?;
+        wait_for("the reservation", TIMEOUT, || {
+            shell(cluster, &holder, IS_RESERVED).map_err(|error| format!("{error:#}"))
+        })?;
+        let read =
+            "dd if=/var/lib/idle/data iflag=nocache count=0 status=none; cksum /var/lib/idle/data";
+        ensure!(shell(cluster, &holder, read)? == sum);
+        Ok(())
+    })
+}

@@ -295,16 +295,19 @@ impl Machine {
     /// A machine that is alone cannot ask for other copies, so it only repeats a start that it has
     /// made with the cluster. Until then, a unit has no version here, and keeps the one that was
     /// saved earlier, if any. For example, a sticky unit that is moved here must not start while
-    /// its previous machine still runs it.
+    /// its previous machine still runs it. Neither must a unit with which systemd would start it.
     pub fn units_to_start_alone(&self) -> BTreeMap<UnitName, Option<Arc<Version>>> {
         let present = |unit: &Unit| match &unit.file {
             FileState::Present(version) => Some(Arc::clone(version)),
             FileState::Absent | FileState::Uncertain(_) => None,
         };
-        let belongs_here =
-            |unit: &Unit| unit.goal.intent.is_run() && !matches!(unit.wait, Some(Wait::RunsOn(_)));
+        let elsewhere = self.waiting_with_starters(|wait| matches!(wait, Wait::RunsOn(_)));
+        let in_doubt = self.waiting_with_starters(|wait| matches!(wait, Wait::OthersUnknown(_)));
         let mut found = BTreeMap::new();
-        for (name, unit) in self.state.units.iter().filter(|(_, it)| belongs_here(it)) {
+        for (name, unit) in &self.state.units {
+            if !unit.goal.intent.is_run() || elsewhere.contains(name) {
+                continue;
+            }
             let version = present(unit);
             if version
                 .as_ref()
@@ -319,7 +322,31 @@ impl Machine {
                 let template = self.state.units.get_key_value(&reference.template);
                 found.extend(template.map(|(name, unit)| (name.clone(), present(unit))));
             }
-            found.insert(name.clone(), version.filter(|_| unit.phase.is_launched()));
+            let has_started = unit.phase.is_launched() && !in_doubt.contains(name);
+            found.insert(name.clone(), version.filter(|_| has_started));
+        }
+        found
+    }
+
+    /// Returns the units with such a wait, and all units with which systemd would start a sticky
+    /// one of them.
+    fn waiting_with_starters(&self, is_meant: impl Fn(&Wait) -> bool) -> BTreeSet<&UnitName> {
+        let units = &self.state.units;
+        let waiting = units
+            .iter()
+            .filter(|(_, unit)| unit.wait.as_ref().is_some_and(&is_meant));
+        let mut found = BTreeSet::from_iter(waiting.clone().map(|(name, _)| name));
+        let specs = waiting.filter_map(|(_, unit)| unit.spec());
+        let mut open = Vec::from_iter(specs.filter(|spec| spec.requirements.sticky));
+        while let Some(started) = open.pop() {
+            for (name, unit) in units {
+                if let Some(spec) = unit.spec()
+                    && spec.starts.contains(&started.names.systemd)
+                    && found.insert(name)
+                {
+                    open.push(spec);
+                }
+            }
         }
         found
     }

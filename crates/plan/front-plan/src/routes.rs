@@ -109,14 +109,19 @@ impl Answer {
 
 impl Route {
     fn new(instance: &Instance, own: &Machine, expires: Duration) -> Route {
+        let (mut instance, is_local) = (instance.clone(), instance.machine == own.id);
+        // a machine without an address still reaches its own instances
+        if is_local && instance.addresses.is_empty() {
+            instance.addresses.push(Ipv4Addr::LOCALHOST.into());
+        }
         Route {
             rank: if instance.is_reserve {
                 Rank::Reserve
             } else {
                 Rank::Ready
             },
-            is_local: instance.machine == own.id,
-            instance: instance.clone(),
+            is_local,
+            instance,
             expires,
             reach: ConditionStatus::Unknown,
         }

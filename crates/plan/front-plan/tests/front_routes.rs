@@ -62,6 +62,10 @@ impl World {
                     .scheduled_epochs
                     .insert(machine_id("a"), 1)
             }
+            ["no-address", machine] => {
+                let machines = &mut self.cluster.cluster.machines;
+                machines.get_mut(machine).unwrap().address.clear();
+            }
             ["others-have-records"] => self.others_have_records = true,
             ["fleetd-dies", machine, "and", "holds", ref ports @ ..] => {
                 let ports = ports.iter().map(|port| port.parse().unwrap());

@@ -67,5 +67,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     output::print(&format!(
         "Cluster recovered with machine {id}; other members rejoin by themselves"
     ));
+    if !missing.is_empty() {
+        output::eprint(
+            "The units of the missing members wait for them. If one will not return, run \"fleetctl cluster remove MACHINE\".",
+        );
+    }
     Ok(())
 }

@@ -451,12 +451,6 @@ fn lease_expired(state: &mut State, name: UnitName) {
     let Some(unit) = state.units.get_mut(&name).filter(|unit| unit.is_fenced()) else {
         return;
     };
-    if is_idle_and_fenced(unit)
-        && let Some(hold) = state.claims.held.get_mut(&name)
-    {
-        // a unit that starts on demand gets its token back by acquiring the claim again
-        hold.confirmed = None;
-    }
     if let Some(Operation::Start { is_revoked }) = &mut unit.attempt.operation {
         *is_revoked = true;
     } else if unit.phase.is_launched() {

@@ -57,10 +57,16 @@ fn a_timer_and_a_socket_start_replicated_services_on_each_machine() -> Result<()
             .run(["systemctl", "start", "tally"])?;
         ensure!(!by_hand.status.success(), "m2 could still start the job");
 
+        // the guard takes the token of the idle job away with the lease
+        let holder = cluster.machine("m3")?;
+        let token = "/run/systemd/system/tally.service.d/fleet-fence.env";
+        holder.read(["rm", token])?;
+        wait_for_text(&["TOKEN"], || holder.read(["cat", token]))?;
+
         for name in ["tally", "wiki"] {
             cluster.wait_for_replicas(name)?;
         }
-        cluster.machine("m3")?.kill()?;
+        holder.kill()?;
         let next = wait_for("a failover", TIMEOUT, || {
             let machine = cluster.wait_active("wiki.socket")?;
             ensure!(machine != "m3", "it is on m3");

@@ -28,6 +28,12 @@ impl Driver {
         let held = self.agent.claims.held().into_iter();
         let held = held.map(|(name, confirmed)| {
             let problem = address_of_service(&name).and_then(|ip| self.agent.addresses.problem(ip));
+            // a fenced unit that is down gets its token back by acquiring the claim again
+            let confirmed = confirmed.filter(|claim| {
+                matches!(claim.subject, Subject::Address { .. })
+                    || self.machine.may_be_up(&name)
+                    || self.agent.files.has_token(&name)
+            });
             (name, Hold { confirmed, problem })
         });
         let held = held.collect();

@@ -33,12 +33,13 @@ impl<'a> Named<'a> {
     /// `None` without these options, or if `--endpoint` is a socket of this machine.
     fn by(global: &'a GlobalOptions) -> Result<Option<Self>> {
         let named = match (&global.endpoint, &global.cluster, global.ssh.bastion()) {
-            (None, Some(cluster), _) => Named::Login(user_file(cluster)),
+            // `--endpoint` takes precedence elsewhere, but must not hide a contradiction here
+            (_, Some(cluster), _) => Named::Login(user_file(cluster)),
             (_, _, Some(bastion)) => {
                 let host = bastion.rsplit_once('@').map_or(bastion, |(_, host)| host);
                 Named::Bastion(host.strip_suffix(":22").unwrap_or(host))
             }
-            (Some(urls), _, None) => match host(urls.split(',').next().unwrap_or(urls))? {
+            (Some(urls), None, None) => match host(urls.split(',').next().unwrap_or(urls))? {
                 Some(host) => Named::Server(host),
                 None => return Ok(None),
             },
@@ -140,7 +141,7 @@ pub(crate) fn ensure_creates(
 /// The CA alone cannot tell, because a cluster that was restored from a backup of another has the
 /// same CA. Machine IDs and private addresses may be the same in two clusters as well.
 async fn is_cluster_of(member: &Client, named: &Named<'_>, global: &GlobalOptions) -> Result<bool> {
-    let (mut servers, here) = (Servers::select(global)?, member.cluster_status().await);
+    let (mut servers, here) = (named_servers(global)?, member.cluster_status().await);
     let Ok(here) = here else {
         return Ok(false);
     };
@@ -191,11 +192,18 @@ async fn is_this_machine(host: &str) -> bool {
     found.is_ok_and(|mut all| all.any(|it| is_own(it.ip())))
 }
 
-/// Asks the cluster that any other command would use.
+fn named_servers(global: &GlobalOptions) -> Result<Servers> {
+    match &global.cluster {
+        Some(cluster) => Servers::of_user_file(&user_file(cluster)),
+        None => Servers::select(global),
+    }
+}
+
+/// Asks the cluster that the options name.
 async fn status_of_named(global: &GlobalOptions) -> Result<ClusterStatus> {
     let ssh = Arc::new(Ssh::new(global.ssh.to_login())?);
     ssh.tunnel().await?;
-    let client = new_client(global, Servers::select(global)?, ssh)?;
+    let client = new_client(global, named_servers(global)?, ssh)?;
     Ok(client.cluster_status().await?)
 }
 

@@ -67,6 +67,15 @@ fn every_command_uses_the_named_cluster_or_refuses() {
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
+#[test]
+fn an_endpoint_does_not_hide_the_named_cluster_from_a_restore() {
+    let machine = Machine::new();
+    let socket = machine.directory.path().join("fleet.sock");
+    let arguments = format!("--yes x.service --endpoint=unix://{}", socket.display());
+    let fault = machine.fault("--cluster=./named.json", "cluster restore", &arguments);
+    assert_eq!(fault, None);
+}
+
 /// Returns each command with arguments that it accepts.
 fn commands() -> BTreeMap<String, String> {
     let mut lines = BTreeMap::new();

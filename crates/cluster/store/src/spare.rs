@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::log::{DiskLog, FILE_NAME, NewFile, make_dir, run_blocking};
@@ -67,34 +68,31 @@ pub fn remove_spare(dir: &Path) -> Result<(), Error> {
     os::file::remove(dir.join(SPARE_NAME)).map_err(in_directory(dir))
 }
 
-/// The directory that keeps the damaged file which the spare in `dir` has replaced.
-pub fn damaged_directory(dir: &Path) -> PathBuf {
-    crate::beside(dir, ".damaged")
+/// The damaged file that the spare in `dir` has replaced. It is empty if the file was missing.
+pub fn damaged_file(dir: &Path) -> PathBuf {
+    dir.join("damaged.redb")
 }
 
-/// Sets the damaged file in `dir` aside, and puts the spare in its place. Returns false, and changes
-/// nothing, if there is no intact spare.
+/// Sets the damaged file in `dir` aside, if there is one, and puts the spare in its place. That needs
+/// no space on the disk. Returns false, and changes nothing, if there is no intact spare.
 ///
 /// # Errors
 /// The directory cannot be written.
 pub fn replace_with_spare(dir: &Path) -> Result<bool, Error> {
-    let spare = dir.join(SPARE_NAME);
+    let (file, spare, damaged) = (dir.join(FILE_NAME), dir.join(SPARE_NAME), damaged_file(dir));
     if DiskLog::open_backup(&spare)
         .and_then(|disk| disk.load())
         .is_err()
     {
         return Ok(false);
     }
-    // `dir` keeps a file at all times: an empty directory would begin a new cluster
-    let damaged = damaged_directory(dir);
-    let set_file_aside = || {
-        os::file::remove_all(&damaged)?;
-        make_dir(&damaged)?;
-        fs::hard_link(dir.join(FILE_NAME), damaged.join(FILE_NAME))
-            .or_else(|_| copy_file(dir, &damaged))
+    let replace = || {
+        if os::file::if_exists(fs::rename(&file, &damaged))?.is_none() && !damaged.exists() {
+            os::file::create(&damaged, 0o600)?;
+        }
+        rename_durably(&spare, &file)
     };
-    set_file_aside().map_err(in_directory(&damaged))?;
-    rename_durably(&spare, &dir.join(FILE_NAME)).map_err(in_directory(dir))?;
+    replace().map_err(in_directory(dir))?;
     Ok(true)
 }
 
@@ -111,6 +109,15 @@ pub fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
         rename_durably(&new, &to.join(FILE_NAME))
     };
     copy().inspect_err(|_| drop(fs::remove_file(&new)))
+}
+
+/// Describes the store's file in `dir`. The text changes when the file is written or replaced.
+pub fn fingerprint(dir: &Path) -> String {
+    let file = fs::metadata(dir.join(FILE_NAME)).ok();
+    format!(
+        "{:?}",
+        file.map(|it| (it.ino(), it.len(), it.modified().ok()))
+    )
 }
 
 /// The size of the store's file in `dir`; none if there is no such file.

@@ -30,8 +30,11 @@ struct Progress {
 
 impl RevisionFile {
     pub(crate) fn new(directories: &Directories) -> RevisionFile {
+        let directory = directories.revision.as_ref();
         RevisionFile {
-            path: directories.receipts.join(".fleet-revision"),
+            path: directory
+                .unwrap_or(&directories.receipts)
+                .join(".fleet-revision"),
             saved: Mutex::default(),
         }
     }

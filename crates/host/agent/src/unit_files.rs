@@ -55,6 +55,9 @@ pub struct Directories {
     pub units: PathBuf,
     /// Receipts of the unit files that fleetd has written. Must survive a reboot if `units` does.
     pub receipts: PathBuf,
+    /// The directory for the store's latest revision, if not `receipts`. The revision must not
+    /// outlast the store, which would look like a rollback.
+    pub revision: Option<PathBuf>,
     /// Marks of units that fleetd has started. Must not survive a reboot.
     pub marks: PathBuf,
     /// Fencing tokens, drop-ins with credentials and the files of the guard. systemd must
@@ -82,6 +85,7 @@ impl Directories {
         Directories {
             units: root.join("units"),
             receipts: root.join("receipts"),
+            revision: None,
             marks: root.join("marks"),
             runtime_units: root.join("runtime"),
             credentials: root.join("credentials"),
@@ -100,6 +104,7 @@ impl Default for Directories {
         Directories {
             units: "/etc/systemd/system".into(),
             receipts: "/var/lib/fleet/units".into(),
+            revision: None,
             marks: "/run/fleet/launched".into(),
             runtime_units: "/run/systemd/system".into(),
             credentials: "/run/fleet/credentials".into(),

@@ -11,12 +11,29 @@ mod options;
 mod parse;
 mod syntax;
 
+use nix::unistd::{AccessFlags, access};
+
 pub use last_good::load_for_start;
 pub(crate) use last_good::save_if_valid;
 pub use load::{ConfigError, InvalidValue, LoadedConfig, load, parse};
 pub use options::{Config, ConfigOption, OPTIONS};
 
 impl Config {
+    /// Returns an option whose directory is missing, and in a place where fleetd may not write.
+    pub(crate) fn uncreatable_directory(&self, is_member: bool) -> Option<&'static str> {
+        let has_store = self.uses_embedded_store(is_member);
+        let directories = [
+            ("units_directory", Some(&self.units_directory)),
+            ("state_directory", Some(&self.state_directory)),
+            ("store_dir", Some(&self.store_dir).filter(|_| has_store)),
+        ];
+        directories.into_iter().find_map(|(option, directory)| {
+            let missing = directory.filter(|directory| !directory.exists())?;
+            let parent = missing.ancestors().find(|parent| parent.exists())?;
+            access(parent, AccessFlags::W_OK).is_err().then_some(option)
+        })
+    }
+
     /// Whether the records are in the embedded store. A member of a cluster uses it by default.
     pub(crate) fn uses_embedded_store(&self, is_member: bool) -> bool {
         self.embedded_store || (is_member && !self.etcd_servers_set)

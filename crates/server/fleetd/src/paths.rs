@@ -14,6 +14,9 @@ use fence_guard::GuardFiles;
 use crate::config::Config;
 use crate::machine::MachineFacts;
 
+/// The directory with the certificate of a member, unless fleetd runs for a user.
+pub(crate) const IDENTITY: &str = "/var/lib/fleet/identity";
+
 /// Paths that no option sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Paths {
@@ -61,7 +64,7 @@ impl Paths {
             return Ok(Paths {
                 lock: "/run/fleet/fleetd.lock".into(),
                 api_socket: crate::sockets::DEFAULT_SOCKET.into(),
-                identity: "/var/lib/fleet/identity".into(),
+                identity: IDENTITY.into(),
                 authority: "/run/fleet/ca.pem".into(),
                 store_socket: "/run/fleet/store.sock".into(),
                 directories: Directories {
@@ -103,6 +106,7 @@ impl Paths {
             directories: Directories {
                 units: config.units_directory.clone(),
                 receipts: config.state_directory.clone(),
+                revision: None,
                 marks: runtime_dir.join("fleet/launched"),
                 runtime_units: runtime_dir.join("systemd/user"),
                 credentials: runtime_dir.join("fleet/credentials"),

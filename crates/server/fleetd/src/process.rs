@@ -176,10 +176,9 @@ impl Process {
             )
             .await?;
         self.end_boot();
-        self.save_config();
         for check in store_check
             .into_iter()
-            .chain([self.config_check(conditions)])
+            .chain([self.config_check(&config, conditions)])
         {
             daemon.add_check(check).await;
         }
@@ -289,6 +288,7 @@ impl Process {
             tools: Tools::new(bus),
             directories: Directories {
                 names,
+                revision: store.and_then(EmbeddedStore::volatile_directory),
                 ..self.paths.directories.clone()
             },
             content_dir: Some(config.content_dir.clone()),
@@ -335,9 +335,8 @@ impl Process {
                             );
                         }
                         daemon.reload(machine.clone(), config.agent_ttl);
-                        self.save_config();
                     }
-                    self.config_check(daemon.conditions())().await;
+                    self.config_check(config, daemon.conditions())().await;
                 }
                 Signal::DumpState => {
                     // fleet 1.0 prints to standard output as well

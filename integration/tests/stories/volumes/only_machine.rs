@@ -121,7 +121,7 @@ fn it_boots_with_a_typo_a_full_disk_and_a_damaged_store() -> Result<()> {
         application.wait_for_problem("continues from its spare copy")?;
         let readable = machine.run(["grep", "-rlF", SECRET, "/var/lib/fleet", "/etc"])?;
         ensure!(readable.stdout.is_empty(), "{readable:?}");
-        shell(cluster, "m1", "rm -r /var/lib/fleet/store.damaged")?;
+        shell(cluster, "m1", "rm /var/lib/fleet/store/damaged.redb")?;
         application.wait_for_no_problem("spare copy")
     })
 }
@@ -150,6 +150,45 @@ fn it_boots_without_its_port_and_needs_no_lease() -> Result<()> {
     })
 }
 
+/// Each boot follows a power cut, and meets a second fault.
+fn it_boots_with_two_faults_at_once() -> Result<()> {
+    run_story("only-two", 1, Backing::EmbeddedStore, |cluster| {
+        let mut application = Application::deploy(cluster)?;
+        let machine = application.machine;
+        let mut boot_after = |script: &str| {
+            let script = format!("cd /var/lib/fleet/store; {script}; sync -f .; echo done");
+            wait_for_text(&["done"], || shell(cluster, "m1", &script))?;
+            machine.kill()?;
+            application.boot()
+        };
+        let stop = "systemctl kill --signal=STOP fleet";
+        let with_spare = format!("test -e spare.redb; {stop}");
+
+        shell(
+            cluster,
+            "m1",
+            "echo store_dir=/usr/lib/store >>/etc/fleet/fleet.conf; systemctl reload fleet",
+        )?;
+        wait_for_text(&["directory of store_dir"], || status(cluster))?;
+        boot_after(&format!("{with_spare}; rm store.redb"))?;
+        wait_for_text(&["continues from its spare copy"], || status(cluster))?;
+
+        wait_for_text(&["spare.redb"], || {
+            machine.read(["ls", "/var/lib/fleet/store"])
+        })?;
+        shell(cluster, "m1", stop)?;
+        machine.fill_own_disk()?;
+        boot_after("dd if=/dev/zero of=store.redb bs=8k count=1 conv=notrunc status=none")?;
+        // a little space lets small files be written, and not the store
+        boot_after("truncate --size=100k damaged.redb")?;
+        boot_after("true")?;
+        let log = machine.journal("fleet.service")?;
+        let last_boot = log.rsplit("-- Boot").next().unwrap_or_default();
+        ensure!(!last_boot.contains("rolled back"), "{last_boot}");
+        Ok(())
+    })
+}
+
 /// Without a spare, the command that mends the store must not wait for a fleetd that cannot start.
 fn a_store_without_a_spare_names_its_remedy() -> Result<()> {
     run_story("no-spare", 1, Backing::EmbeddedStore, |cluster| {
@@ -167,6 +206,7 @@ fn a_store_without_a_spare_names_its_remedy() -> Result<()> {
 mod long {
     super::tests! {
         it_boots_without_its_port_and_needs_no_lease,
+        it_boots_with_two_faults_at_once,
         a_store_without_a_spare_names_its_remedy,
     }
 }

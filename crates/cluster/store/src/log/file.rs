@@ -149,6 +149,11 @@ fn open_error(path: &Path, error: DatabaseError) -> Error {
     match error {
         DatabaseError::DatabaseAlreadyOpen => Error::InUse { path },
         DatabaseError::Storage(StorageError::Corrupted(reason)) => Error::Damaged { path, reason },
+        // no release has written an earlier format
+        DatabaseError::UpgradeRequired(version) => Error::Damaged {
+            path,
+            reason: format!("it claims to have version {version} of redb's format"),
+        },
         DatabaseError::Storage(StorageError::Io(error)) if is_damage(&error) => Error::Damaged {
             path,
             reason: error.to_string(),

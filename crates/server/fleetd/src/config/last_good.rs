@@ -4,6 +4,7 @@
 //! read a valid file since the boot, it refuses an invalid one. The units keep running then, and
 //! the operator who restarts fleetd sees the error.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -31,6 +32,12 @@ fn in_directory(variable: &str, name: &str) -> Option<PathBuf> {
 pub fn load_for_start(path: Option<&Path>) -> Result<LoadedConfig, ConfigError> {
     match load(path, std::env::vars()) {
         Ok(loaded) => {
+            let is_member = Path::new(crate::paths::IDENTITY).exists();
+            let option = loaded.config.uncreatable_directory(is_member);
+            let problem = option.map(|it| format!("cannot create the directory of {it}"));
+            if let Some(earlier) = problem.and_then(|problem| fall_back(&problem)) {
+                return Ok(earlier);
+            }
             // ignore a failure: a restart then falls back like a boot
             let _ = mark().map(|mark| std::fs::write(mark, ""));
             Ok(loaded)
@@ -39,7 +46,7 @@ pub fn load_for_start(path: Option<&Path>) -> Result<LoadedConfig, ConfigError> 
     }
 }
 
-fn fall_back(error: &ConfigError) -> Option<LoadedConfig> {
+fn fall_back(error: &dyn Display) -> Option<LoadedConfig> {
     let copy = copy().filter(|_| mark().is_some_and(|mark| !mark.exists()))?;
     let mut loaded = load(Some(&copy), std::env::vars()).ok()?;
     let warning = format!(

@@ -124,17 +124,24 @@ impl EmbeddedStore {
             disk: config.store_dir.clone(),
             memory: socket.with_file_name("store-in-memory"),
         };
+        let dir = config.store_dir.clone();
+        let unusable = |source| StoreError::Open {
+            dir: dir.clone(),
+            source,
+        };
+        // without its file, the store would begin a new cluster
+        if members.is_only_machine()
+            && store::spare::file_size(&dir).is_none()
+            && store::spare::replace_with_spare(&dir).map_err(unusable)?
+        {
+            tracing::error!("the cluster's store is missing: continuing with its spare copy");
+        }
         let options = Options {
             dir: places.choose(&members).await,
             name: machine.to_string(),
             client_urls: vec![format!("unix://{}", socket.display())],
             quota_bytes: config.store_quota_bytes,
             cluster,
-        };
-        let dir = config.store_dir.clone();
-        let unusable = |source| StoreError::Open {
-            dir: dir.clone(),
-            source,
         };
         let previous_records = previous_records(&dir);
         last_leader::inherit(&dir);
@@ -144,8 +151,6 @@ impl EmbeddedStore {
                     && store::spare::replace_with_spare(&dir).map_err(unusable)? =>
             {
                 tracing::error!(%error, "continuing with the spare copy of the cluster's store");
-                // a damaged copy in memory must not hide the spare
-                let _ = os::file::remove_all(&places.memory);
                 let dir = places.choose(&members).await;
                 Store::open(Options { dir, ..options })
                     .await

@@ -3,10 +3,11 @@
 //! | failure | remedy | ends |
 //! |---|---|---|
 //! | the disk takes no writes | the store runs from a copy in `/run`, and the API refuses changes | when the copy fits on the disk |
-//! | the file is damaged | its [spare](store::spare) takes its place | when the operator deletes the damaged file |
+//! | the file is damaged or missing | its [spare](store::spare) takes its place | when the operator deletes the damaged file |
 //!
 //! Only root can read these copies, like the store's own file.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,9 @@ const DISK_INTERVAL: Duration = Duration::from_secs(2);
 /// The free space beyond the size of its file with which the store returns to its disk.
 const ROOM: u64 = 4 << 20;
 
+/// The file beside the copy in memory that has the fingerprint of the file on the disk.
+const ORIGIN: &str = "origin";
+
 /// The members of the cluster; none for a machine without a certificate, which has no others.
 #[derive(Clone, Default)]
 pub struct Members(pub Option<Arc<CurrentAccessList>>);
@@ -59,10 +63,16 @@ impl Places {
 
     /// Moves the store, which must not run, to the place that suits the disk. Returns that place.
     pub(super) async fn choose(&self, members: &Members) -> PathBuf {
-        if !members.is_only_machine() {
-            // a member must not forget its votes and writes at a reboot
+        // A member must not forget its votes and writes at a reboot. And an operator who has replaced
+        // the file on the disk wants that one.
+        let origin = fs::read_to_string(self.memory.join(ORIGIN)).ok();
+        if !members.is_only_machine() || origin != Some(spare::fingerprint(&self.disk)) {
             let _ = os::file::remove_all(&self.memory);
-        } else if !self.is_in_memory() {
+        }
+        if !members.is_only_machine() {
+            return self.disk.clone();
+        }
+        if !self.is_in_memory() {
             self.leave_full_disk().await;
         } else if self.has_room().await && self.copy(&self.memory, &self.disk).await {
             tracing::info!("the embedded store is back on its disk");
@@ -77,7 +87,9 @@ impl Places {
 
     /// Copies the store into memory if its disk takes no writes. Returns whether it has done so.
     pub(super) async fn leave_full_disk(&self) -> bool {
-        !is_writable(&self.disk).await && self.copy(&self.disk, &self.memory).await
+        !is_writable(&self.disk).await
+            && self.copy(&self.disk, &self.memory).await
+            && fs::write(self.memory.join(ORIGIN), spare::fingerprint(&self.disk)).is_ok()
     }
 
     pub(super) async fn wait_for_room(&self) {
@@ -143,6 +155,11 @@ impl EmbeddedStore {
         self.members.is_only_machine()
     }
 
+    /// The directory of the store, if a reboot deletes it.
+    pub(crate) fn volatile_directory(&self) -> Option<PathBuf> {
+        Some(self.places.memory.clone()).filter(|_| self.places.is_in_memory())
+    }
+
     /// Reports both failures. Returns the check that notices the end of the second one.
     pub(crate) fn report_remedies(&self, conditions: &OwnConditions) -> Check {
         let in_memory = self.places.is_in_memory().then(|| {
@@ -152,14 +169,11 @@ impl EmbeddedStore {
             )
         });
         conditions.set_failure(Subject::StoreDisk, in_memory);
-        let (damaged, conditions) = (
-            spare::damaged_directory(&self.places.disk),
-            conditions.clone(),
-        );
+        let (damaged, conditions) = (spare::damaged_file(&self.places.disk), conditions.clone());
         Arc::new(move || {
             let replaced = damaged.exists().then(|| {
                 format!(
-                    "the store was damaged, and continues from its spare copy, which may lack the last minute of changes; \
+                    "the store was damaged or missing, and continues from its spare copy, which may lack the last minute of changes; \
                      check the disk, repeat such changes, and delete {}",
                     damaged.display()
                 )

@@ -72,6 +72,7 @@ fn main() -> ExitCode {
         }
         Ok(args::Command::RunTask { socket, wrapper }) => {
             service_process::rename(c"fleet-task");
+            service_process::survive_reload();
             if let Err(error) = os::program::run_task(&socket, wrapper) {
                 // the journal keeps only warnings and errors of a task
                 eprintln!("<3>{error}");
@@ -80,6 +81,7 @@ fn main() -> ExitCode {
         }
         Ok(args::Command::Volume(arguments)) => {
             service_process::rename(c"fleet-volume");
+            service_process::survive_reload();
             return volumes::task::main(&arguments);
         }
         Ok(args::Command::LinkRelay { directory, is_up }) => {

@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::{CommandExt, parent_id};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1};
@@ -34,6 +35,15 @@ pub fn rename(name: &CStr) {
             .exec();
     }
     let _ = nix::sys::prctl::set_name(name);
+}
+
+/// Keeps fleetd's signals for a reload and a report from ending a task. Unlike an ignored signal, a
+/// handler does not pass to the programs that the task runs.
+pub fn survive_reload() {
+    for signal in [SIGHUP, SIGUSR1] {
+        // this fails only for signals that cannot be caught
+        let _ = signal_hook::flag::register(signal, Arc::default());
+    }
 }
 
 /// Runs a service, which systemd's SIGTERM ends at once.

@@ -88,10 +88,12 @@ pub fn start_at_boot(service: &OwnService) -> io::Result<()> {
     file::replace_link(&link, path(service))
 }
 
-/// Creates and starts a transient service. `line` is the program with its arguments.
+/// Creates and starts a transient service. `options` are those of systemd-run(1), and `line` is
+/// the program with its arguments.
 #[boxed::future]
 pub async fn start_transient(
     service: &OwnService,
+    options: &[&str],
     properties: &[&str],
     line: &[&Path],
 ) -> io::Result<()> {
@@ -102,7 +104,7 @@ pub async fn start_transient(
         "--unit",
         service.name
     );
-    start.args(
+    start.args(options).args(
         properties
             .iter()
             .map(|property| format!("--property={property}")),

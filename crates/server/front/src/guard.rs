@@ -92,5 +92,5 @@ pub(crate) async fn start(names: &NameFiles) -> io::Result<()> {
     ];
     let program = own_program();
     let line = [&program, Path::new("guard-front"), names.path()];
-    start_transient(FRONT_GUARD, &properties, &line).await
+    start_transient(FRONT_GUARD, &[], &properties, &line).await
 }

@@ -280,11 +280,12 @@ impl LeaseService {
 }
 
 async fn start_or_restart() -> io::Result<()> {
-    // systemd keeps the service of an earlier fleetd loaded while fenced units refer to it. The
-    // restart must not wait for a stop of fleet.service, which in turn waits for this call.
+    // systemd keeps the service of an earlier fleetd loaded while fenced units refer to it. Neither
+    // call may wait for a stop of fleet.service, which in turn waits for this call.
     let restart = ["restart", "--job-mode=ignore-dependencies", LEASE.name];
     if systemctl(&restart).await.is_ok() {
         return Ok(());
     }
-    start_transient(LEASE, &PROPERTIES, &[PROGRAM, "keep-lease"].map(Path::new)).await
+    let line = [PROGRAM, "keep-lease"].map(Path::new);
+    start_transient(LEASE, &["--no-block"], &PROPERTIES, &line).await
 }

@@ -10,8 +10,9 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use anyhow::Context;
 use fence_guard::{GuardFiles, Resource};
-use model::volume::VolumeName;
+use model::volume::{State, VolumeName, VolumeRecord};
 use records::{RecordKind, Registry};
 use tokio::time::{Instant, sleep, timeout};
 use volumes::{Replication, SnapshotSender};
@@ -115,31 +116,56 @@ pub(super) async fn hand_over(handoff: &Handoff) -> io::Result<()> {
             sleep(INTERVAL).await;
         }
     };
-    let _ = timeout(CLOSE_TIMEOUT, closed).await;
-    flush(handoff, &handoff.connect().await?).await;
+    let is_closed = timeout(CLOSE_TIMEOUT, closed).await.is_ok();
+    let registry = handoff.connect().await?;
+    for name in replicated_volumes(handoff, &registry).await {
+        let sent = match flush(&registry, &name).await {
+            Ok(last) if is_closed => record_last_snapshot(handoff, &registry, &name, last).await,
+            sent => sent.map(drop),
+        };
+        if let Err(error) = sent {
+            tracing::warn!(volume = %name, "cannot hand the last writes over: {error:#}");
+        }
+    }
     Ok(())
 }
 
-/// Waits until a replica of each volume has all writes so far, or no replica can get them.
-async fn flush(handoff: &Handoff, registry: &Registry) {
-    for name in replicated_volumes(handoff, registry).await {
-        let state = match SnapshotSender::take_snapshot(&name).await {
-            Ok(state) => state,
-            Err(error) => {
-                tracing::warn!(volume = %name, "cannot send the last writes: {error:#}");
-                continue;
-            }
-        };
-        let wanted_replicas = 1;
-        while let Ok(cluster) = registry.snapshot(&RECORDS).await
-            && matches!(
-                Replication::judge(&cluster.volumes, &name, state, wanted_replicas),
-                Replication::InProgress | Replication::Failing
-            )
-        {
-            sleep(FLUSH_INTERVAL).await;
-        }
+/// Waits until a replica has all writes so far, or no replica can get them. Returns their snapshot.
+async fn flush(registry: &Registry, name: &VolumeName) -> anyhow::Result<State> {
+    let state = SnapshotSender::take_snapshot(name).await?;
+    let wanted_replicas = 1;
+    while let Ok(cluster) = registry.snapshot(&RECORDS).await
+        && matches!(
+            Replication::judge(&cluster.volumes, name, state, wanted_replicas),
+            Replication::InProgress | Replication::Failing
+        )
+    {
+        sleep(FLUSH_INTERVAL).await;
     }
+    Ok(state)
+}
+
+/// Records which snapshot has all writes. A successor then neither waits for this machine, nor
+/// reports a possible loss.
+async fn record_last_snapshot(
+    handoff: &Handoff,
+    registry: &Registry,
+    name: &VolumeName,
+    last: State,
+) -> anyhow::Result<()> {
+    let lease = registry.inherit_lease(&handoff.machine, &handoff.boot_id);
+    let lease = lease.await?.context("the machine's lease has ended")?;
+    let records = registry.snapshot(&[RecordKind::Volumes]).await?.volumes;
+    let own = records
+        .managed(name)
+        .filter(|it| it.machine == handoff.machine);
+    let next = VolumeRecord {
+        last_snapshot: Some(last),
+        ..own.context("it has left the machine")?.clone()
+    };
+    let is_written = lease.membership.put_volume(name, &next, None).await?;
+    anyhow::ensure!(is_written, "its record has changed");
+    Ok(())
 }
 
 /// The volumes of this machine that could fail over.

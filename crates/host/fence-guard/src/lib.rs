@@ -49,7 +49,9 @@ pub const LAST_RESORT: &str = include_str!("last_resort.sh");
 
 /// The unit file of the guard, without its commands. Nothing stops the guard: a shutdown or
 /// `systemctl isolate` may take longer to stop the units than the lease lasts, and
-/// `systemctl stop 'fleet*'` leaves them running.
+/// `systemctl stop 'fleet*'` leaves them running. It restarts without a delay, because writers may
+/// be running beside a successor meanwhile. [`LAST_RESORT`] slows a series of failures down, and
+/// must run often enough even if each start hangs.
 pub const UNIT_FILE: &str = "\
 # written by fleetd; ends fenced units and pauses the writers of replicated volumes when the machine's lease ends
 [Unit]
@@ -63,8 +65,9 @@ CollectMode=inactive-or-failed
 Type=notify
 Restart=on-failure
 RestartForceExitStatus=SIGTERM SIGINT SIGHUP
-RestartSec=100ms
-TimeoutStartSec=10
+RestartSec=0
+TimeoutStartSec=2
+TimeoutStartFailureMode=kill
 WatchdogSignal=SIGKILL
 Nice=-10
 CPUWeight=1000

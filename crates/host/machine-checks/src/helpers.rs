@@ -61,13 +61,16 @@ impl Helper {
         self.name().parse().ok().filter(|_| is_installed)
     }
 
-    fn judge(&self, status: &Status) -> Condition {
+    /// `restarts` is how often systemd has started it again after a failure.
+    fn judge(&self, status: &Status, restarts: u32) -> Condition {
         use model::ActiveState::{Active, Failed, Restarting};
         match status.active_state() {
             Failed | Restarting => Condition::failed("it has failed"),
             Active if matches!(self, Helper::Preparation(_, result) if !result.exists()) => {
                 Condition::failed("it has given up")
             }
+            Active => Condition::passed(),
+            _ if status.is_up() && restarts > 0 => Condition::failed("it has failed"),
             _ if status.is_up() => Condition::passed(),
             _ if status.load == "masked" => Condition::failed("it is masked"),
             _ if matches!(self, Helper::Permanent(_) | Helper::WebServer(..)) => {
@@ -104,10 +107,13 @@ impl Inspector {
             .filter_map(|helper| Some((helper, helper.installed_unit()?)));
         let (helpers, units): (Vec<&Helper>, Vec<UnitName>) = installed.unzip();
         let statuses = self.systemd.status(&units).await.unwrap_or_default();
+        let restarts = self.systemd.restarts(&units).await.unwrap_or_default();
         let mut results = BTreeMap::new();
         for helper in helpers {
             let mut condition = match statuses.get(helper.name()) {
-                Some(status) => helper.judge(status),
+                Some(status) => {
+                    helper.judge(status, restarts.get(helper.name()).map_or(0, |it| *it))
+                }
                 None => Condition::unknown("systemd does not answer"),
             };
             if condition.is_true()

@@ -39,6 +39,8 @@ fn stopping_all_services_without_fleetd_hands_the_volume_over() -> Result<()> {
         holder.read(["systemctl", "is-active", GUARD])?;
         let missing = ensure_fails_over(cluster)?;
         ensure!(missing == [0, 0], "{missing:?}");
+        let status = status(cluster)?;
+        ensure!(!status.contains("may have lost"), "{status}");
         Ok(())
     })
 }
@@ -110,25 +112,33 @@ fn a_paused_copy_ends_without_fleetd_when_it_has_a_successor() -> Result<()> {
     })
 }
 
+/// Replaces the guard's program, and cuts its machine off.
+fn cut_with_guard(cluster: &Cluster, program: &str) -> Result<()> {
+    let before = start_application(cluster)?;
+    let holder = cluster.machine("m2")?;
+    let broken = format!("[Service]\nExecStart=\nExecStart={program}\n");
+    holder.write_file(format!("/run/systemd/system/{GUARD}.d/broken.conf"), broken)?;
+    let kill = format!("systemctl daemon-reload; systemctl kill {GUARD}");
+    shell(cluster, "m2", &kill)?;
+    wait_for_text(&["fleet:fence.service does not work"], || status(cluster))?;
+    // nothing ends while the lease lasts
+    ensure_continues(cluster, &before)?;
+    holder.cut()?;
+    wait_for_start(cluster, "orders", 2)?;
+    let pid = holder.property("orders", "MainPID")?;
+    ensure!(pid == "0", "process {pid} runs beside its successor");
+    Ok(())
+}
+
 fn systemd_ends_the_writers_if_the_guard_cannot_run() -> Result<()> {
     run_story("no-guard", 3, Backing::EmbeddedStore, |cluster| {
-        let before = start_application(cluster)?;
-        let holder = cluster.machine("m2")?;
-        let broken = "[Service]\nExecStart=\nExecStart=/nonexistent\n";
-        holder.write_file(format!("/run/systemd/system/{GUARD}.d/broken.conf"), broken)?;
-        shell(
-            cluster,
-            "m2",
-            &format!("systemctl daemon-reload; systemctl kill {GUARD}"),
-        )?;
-        wait_for_text(&["fleet:fence.service does not work"], || status(cluster))?;
-        // nothing ends while the lease lasts
-        ensure_continues(cluster, &before)?;
-        holder.cut()?;
-        wait_for_start(cluster, "orders", 2)?;
-        let pid = holder.property("orders", "MainPID")?;
-        ensure!(pid == "0", "process {pid} runs beside its successor");
-        Ok(())
+        cut_with_guard(cluster, "/nonexistent")
+    })
+}
+
+fn systemd_ends_the_writers_if_each_start_of_the_guard_hangs() -> Result<()> {
+    run_story("slow-guard", 3, Backing::EmbeddedStore, |cluster| {
+        cut_with_guard(cluster, "/bin/sleep infinity")
     })
 }
 
@@ -169,6 +179,7 @@ mod long {
     super::tests! {
         a_long_stall_becomes_a_restart,
         systemd_ends_the_writers_if_the_guard_cannot_run,
+        systemd_ends_the_writers_if_each_start_of_the_guard_hangs,
         a_shutdown_without_a_bus_hands_the_units_over,
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use model::UnitSpec;
 use model::volume::{Access, VolumeName};
+use unitfile::{UnitName, UnitType};
 
 use crate::state::State;
 use crate::unit::Unit;
@@ -55,12 +56,22 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
 
 /// Takes the present access to the volumes. If a volume is revoked, a unit that is up is stopped
 /// like a fenced unit that has lost its claim. A unit that is down is marked, so that a failed
-/// service gets another start on the new data.
+/// service gets another start on the new data. A path unit stops with the volumes of its service,
+/// because it would go on watching the directories of the old data.
 pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) {
     let is_revoked = |name: &VolumeName| matches!(volumes.get(name), Some(Access::Revoked(_)));
-    for unit in state.units.values_mut() {
-        let spec = unit.file.version().map(|version| &version.spec);
-        if spec.is_some_and(|spec| spec.requirements.volume_names().iter().any(is_revoked)) {
+    let spec_of = |name: &UnitName| Some(&state.units.get(name)?.file.version()?.spec);
+    let loses_volume = |name: &UnitName| {
+        spec_of(name).is_some_and(|spec| spec.requirements.volume_names().iter().any(is_revoked))
+    };
+    let is_affected = |name: &&UnitName| {
+        let started = spec_of(name).and_then(|spec| spec.kind.activated_unit());
+        let is_path = name.unit_type() == UnitType::Path;
+        loses_volume(name) || (is_path && started.is_some_and(loses_volume))
+    };
+    let names = state.units.keys();
+    for name in Vec::from_iter(names.filter(is_affected).cloned()) {
+        if let Some(unit) = state.units.get_mut(&name) {
             unit.origin.has_lost_claim |= unit.may_be_up();
             unit.goal.gets_other_data = !unit.may_be_up();
         }

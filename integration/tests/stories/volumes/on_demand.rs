@@ -1,4 +1,4 @@
-//! A service with a replicated volume runs when a timer or a socket starts it.
+//! A service with a replicated volume runs when a timer, a socket or a path starts it.
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};
@@ -36,6 +36,30 @@ fn wait_for_starts(cluster: &Cluster, machine: &str, version: &str) -> Result<St
         echo started; cat /var/lib/tally/starts /var/lib/wiki/starts"
     );
     wait_for_text(&["started"], || shell(cluster, machine, &script))
+}
+
+fn a_path_unit_watches_the_restored_data() -> Result<()> {
+    run_story("on-path", 2, Backing::EmbeddedStore, |cluster| {
+        let path = "[Path]\nDirectoryNotEmpty=/var/lib/inbox/new\nMakeDirectory=yes\n";
+        let service = format!(
+            "[Service]\nType=oneshot\nStateDirectory=inbox\n\
+             ExecStart=/usr/bin/find /var/lib/inbox/new -type f -delete\n[X-Fleet]\n{REPLICATE}\n"
+        );
+        cluster.write_unit("inbox/inbox.path", path)?;
+        cluster.write_unit("inbox/inbox.service", &service)?;
+        cluster.fleetctl("apply inbox")?;
+        cluster.fleetctl("volume backup inbox")?;
+        cluster.fleetctl("volume restore --yes inbox")?;
+        let holder = cluster.machine(&cluster.wait_active("inbox.path")?)?;
+        let letter = "/var/lib/inbox/new/letter";
+        wait_for("a writable inbox", TIMEOUT, || {
+            holder.read(["touch", letter])
+        })?;
+        wait_for("an empty inbox", TIMEOUT, || {
+            holder.read(["test", "!", "-e", letter])
+        })
+        .map(drop)
+    })
 }
 
 #[test]
@@ -76,4 +100,8 @@ fn a_timer_and_a_socket_start_replicated_services_on_each_machine() -> Result<()
         ensure!(starts.contains("v1@m2"), "{starts}");
         Ok(())
     })
+}
+
+mod long {
+    crate::support::tests! { a_path_unit_watches_the_restored_data, }
 }

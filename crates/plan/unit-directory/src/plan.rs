@@ -17,7 +17,7 @@ use crate::describe::{Description, planned_progress};
 use crate::misspelt::{misspelt_order, unknown_names};
 use crate::other_directory::other_directory;
 use crate::separated::separated_units;
-use crate::unmanaged::outdated_instances;
+use crate::unmanaged::{fenced_instances, outdated_instances};
 use crate::unused_files::{check_compose, check_pruning, unused_files};
 use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, data, desired_units};
 
@@ -114,6 +114,7 @@ impl Plan {
             misspelt_order(&desired, cluster),
             unknown_names(&desired, &plan.deployment.content, cluster),
             outdated_instances(&desired, &plan.deployment.content),
+            fenced_instances(&desired),
             Vec::from_iter(not_compared(&uncompared).map(Warning::note)),
             data::shortfalls(&plan.deployment, cluster),
         ];

@@ -1,5 +1,5 @@
 //! Instances that systemd creates because a unit names them, as in `Requires=proxy@1.service`. They are
-//! no units of the cluster, so no rollout restarts them.
+//! no units of the cluster, so no rollout restarts them, and they get no claim.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +35,29 @@ pub(crate) fn outdated_instances(
                         "systemd has started {instance} for {unit}, and it keeps its version \
                      until it is restarted: add PartOf={unit} to {template}, and run \"fleetctl \
                      restart {unit}\""
+                    )));
+            }
+        }
+    }
+    warnings.into_values().collect()
+}
+
+/// A warning for each fenced template that has such instances. None of them can start.
+pub(crate) fn fenced_instances(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<Warning> {
+    let mut warnings = BTreeMap::new();
+    for unit in units.values().filter(|unit| !unit.name.is_template()) {
+        for reference in unit.requirements().templates {
+            if !reference.instance.is_some_and(|it| units.contains_key(&it))
+                && let Some(template) = units.get(&reference.template)
+                && template.requirements().fence
+            {
+                let (template, unit) = (&template.name, &unit.name);
+                warnings
+                    .entry(template)
+                    .or_insert(WarningKind::UnitFile.says(format!(
+                        "{unit} cannot start instances of {template}: with Fence=yes or \
+                     VolumeMode=replicate, each one must be a unit of the set; use a service \
+                     that is no template"
                     )));
             }
         }

@@ -29,6 +29,19 @@ fn wait_for_other_process(machine: &Machine, service: &str, earlier: &str) -> Re
     })
 }
 
+/// Ends a service, and lets systemd start another program in its place.
+fn replace_program(machine: &Machine, service: &str, program: &str) -> Result<()> {
+    let drop_in = format!("[Service]\nExecStart=\nExecStart={program}\n");
+    machine.write_file(
+        format!("/run/systemd/system/{service}.d/other.conf"),
+        drop_in,
+    )?;
+    machine.read(["systemctl", "daemon-reload"])?;
+    machine
+        .read(["systemctl", "kill", "--signal=KILL", service])
+        .map(drop)
+}
+
 #[test]
 fn stopping_all_services_without_fleetd_hands_the_volume_over() -> Result<()> {
     run_story("stop-all", 3, Backing::EmbeddedStore, |cluster| {
@@ -79,7 +92,7 @@ fn signals_and_stalls_stop_nothing() -> Result<()> {
         let lease = holder.main_pid(LEASE)?;
         holder.read(["systemctl", "stop", LEASE])?;
         wait_for_other_process(holder, LEASE, &lease)?;
-        holder.read(["systemctl", "mask", "--now", LEASE])?;
+        replace_program(holder, LEASE, "/nonexistent")?;
         wait_for_text(&["fleet:lease.service does not work"], || status(cluster))?;
         ensure_continues(cluster, &before)
     })
@@ -116,10 +129,7 @@ fn a_paused_copy_ends_without_fleetd_when_it_has_a_successor() -> Result<()> {
 fn cut_with_guard(cluster: &Cluster, program: &str) -> Result<()> {
     let before = start_application(cluster)?;
     let holder = cluster.machine("m2")?;
-    let broken = format!("[Service]\nExecStart=\nExecStart={program}\n");
-    holder.write_file(format!("/run/systemd/system/{GUARD}.d/broken.conf"), broken)?;
-    let kill = format!("systemctl daemon-reload; systemctl kill {GUARD}");
-    shell(cluster, "m2", &kill)?;
+    replace_program(holder, GUARD, program)?;
     wait_for_text(&["fleet:fence.service does not work"], || status(cluster))?;
     // nothing ends while the lease lasts
     ensure_continues(cluster, &before)?;

@@ -34,12 +34,7 @@ impl InheritedLease {
     /// Fails if etcd does not answer in time.
     #[boxed::future]
     pub async fn announce_restart(&mut self, replicas: &[VolumeName]) -> Result<bool, Error> {
-        let Membership {
-            registry,
-            machine,
-            lease,
-            ..
-        } = &self.membership;
+        let (registry, machine) = (&self.membership.registry, &self.membership.machine);
         let (keyspace, id) = (&registry.keyspace, &machine.id);
         let restarting = Machine {
             restarting: true,
@@ -51,7 +46,7 @@ impl InheritedLease {
                 self.membership.revision,
             )])
             .and_then([
-                keyspace.put_on_lease(id, &restarting, *lease),
+                keyspace.put_on_lease(id, &restarting, self.membership.lease),
                 keyspace.get::<Machine>(id),
             ])
             .or_else([keyspace.get::<Machine>(id)]);
@@ -64,16 +59,12 @@ impl InheritedLease {
         };
         self.membership.revision = stored.mod_revision;
         self.membership.resign().await?;
-        let Membership {
-            registry,
-            machine,
-            revision,
-            ..
-        } = &self.membership;
-        let (keyspace, id) = (&registry.keyspace, &machine.id);
         for name in replicas {
             let txn = Txn::new()
-                .when([compare::written_at(registry.machine_key(id), *revision)])
+                .when([compare::written_at(
+                    registry.machine_key(id),
+                    stored.mod_revision,
+                )])
                 .and_then([keyspace.delete::<Replica>(&(id.clone(), name.clone()))]);
             registry.etcd.txn("withdrawing a replica", txn).await?;
         }

@@ -70,6 +70,11 @@ impl OwnConditions {
         read(&self.found.borrow())
     }
 
+    /// Returns a receiver that sees each change of the results.
+    pub fn subscribe(&self) -> watch::Receiver<Conditions> {
+        self.found.subscribe()
+    }
+
     /// Waits until the records have all results.
     pub async fn flushed(&self) {
         // cannot fail: `self` has the sender
@@ -198,16 +203,25 @@ impl Leadership {
         &self,
         lists: &BTreeMap<Checker, Option<Checks>>,
     ) -> Result<i64, Error> {
-        /// How many lists one transaction writes. Each may have tens of kilobytes.
-        const LISTS_PER_TXN: usize = 16;
-        let (keyspace, mut revision) = (&self.registry.keyspace, 0);
+        let keyspace = &self.registry.keyspace;
         let writes = Vec::from_iter(lists.iter().map(|(checker, list)| match list {
             Some(checks) => keyspace.put(checker, checks),
             None => keyspace.delete::<Checks>(checker),
         }));
+        self.write_lists("listing checks", &writes).await
+    }
+
+    /// Writes records of up to tens of kilobytes each. Returns the revision of the last write.
+    pub(crate) async fn write_lists(
+        &self,
+        action: &'static str,
+        writes: &[TxnOp],
+    ) -> Result<i64, Error> {
+        const LISTS_PER_TXN: usize = 16;
+        let mut revision = 0;
         for batch in writes.chunks(LISTS_PER_TXN) {
             let txn = Txn::new().when([self.is_leader()]).and_then(batch);
-            let response = self.registry.etcd.txn("listing checks", txn).await?;
+            let response = self.registry.etcd.txn(action, txn).await?;
             let header = response.header().filter(|_| response.succeeded());
             revision = header.map_or(revision, |header| header.revision());
         }

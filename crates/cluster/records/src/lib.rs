@@ -61,6 +61,7 @@ mod runs;
 mod schedule;
 mod snapshot;
 mod store_condition;
+mod superseded;
 mod tables;
 mod transfer;
 mod unit_states;

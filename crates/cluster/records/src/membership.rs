@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use etcd_access::{Error, LeaseExpired};
 use etcd_client::{Compare, CompareOp, KeyValue, Txn};
 use model::event::{Event, EventKind};
+use model::superseded::Servers;
 use model::{LostMachine, Machine};
 use os::time::unix_millis;
 use tokio::sync::watch;
@@ -125,7 +126,10 @@ impl Membership {
         let event =
             Event::new(EventKind::MachineLeaving).with_reason("it has handed its units over");
         let event_batch = self.event_batch(vec![event]);
+        // the units have stopped, and have closed their connections
+        let servers = keyspace.delete::<Servers>(&self.boot());
         let mut writes = vec![
+            servers.clone(),
             keyspace.put(id, &lost),
             keyspace.put_on_lease(id, &machine, self.lease),
         ];
@@ -138,6 +142,7 @@ impl Membership {
         Txn::new()
             .when([self.is_registered(), is_unnoticed])
             .and_then(writes)
+            .or_else([servers])
     }
 
     /// Returns the comparison that guards everything this machine writes: its registration is on

@@ -135,6 +135,11 @@ impl Agent {
         self.publisher.states()
     }
 
+    /// Returns a receiver that sees each later change of the [states](Self::states).
+    pub fn state_changes(&self) -> watch::Receiver<()> {
+        self.publisher.state_changes.subscribe()
+    }
+
     /// Returns the units whose latest state is not published yet.
     pub fn unpublished(&self) -> BTreeSet<UnitName> {
         self.publisher.unpublished()

@@ -50,6 +50,8 @@ pub(crate) struct Publisher {
     changed: Notify,
     /// The records may have been rolled back.
     reset: Notify,
+    /// Tells other components that a state has changed.
+    pub(crate) state_changes: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
@@ -100,6 +102,7 @@ impl Publisher {
             content: Mutex::default(),
             changed: Notify::new(),
             reset: Notify::new(),
+            state_changes: watch::Sender::default(),
         }
     }
 
@@ -126,6 +129,7 @@ impl Publisher {
             None => content.states.remove(name),
         };
         content.changed.insert(name.clone());
+        self.state_changes.send_replace(());
         self.changed.notify_one();
     }
 

@@ -82,6 +82,7 @@ impl Timetable {
                     | Subject::StoreFile
                     | Subject::Configuration
                     | Subject::Engine
+                    | Subject::Connections
                     | Subject::Backup(_)
                     | Subject::Helper(_)
             )

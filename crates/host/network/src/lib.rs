@@ -14,10 +14,12 @@
 //! | `packet_filter` | collects the input of the filter |
 //! | `container_rules` | restores podman's rules after a reload of the firewall |
 //! | `listeners`, `sockets` | who listens on the machine |
+//! | `connection` | lists and ends TCP connections |
 //! | `wireguard`, `nftables` | drive wg(8) and nft(8) |
 //! | `echo` | the probes of the paths |
 
 mod bridges;
+mod connection;
 mod container_rules;
 mod echo;
 mod files;
@@ -33,6 +35,7 @@ mod wireguard;
 use std::time::Duration;
 
 pub use bridges::is_inside;
+pub use connection::Connection;
 pub use files::NetworkFiles;
 pub use listeners::Listeners;
 pub use service::serve;

@@ -1,4 +1,4 @@
-//! Lists the sockets that listen, with sock_diag(7).
+//! Lists the sockets that listen, and speaks sock_diag(7).
 //!
 //! The packet filter may ask twice a second. ss(8) would read the whole tree of cgroups each time.
 
@@ -16,7 +16,7 @@ use nix::sys::socket::SockProtocol;
 /// From `linux/sock_diag.h`, `linux/inet_diag.h` and `net/tcp_states.h`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const INET_DIAG_CGROUP_ID: u16 = 21;
-const TCP_ESTABLISHED: u32 = 1;
+pub(crate) const TCP_ESTABLISHED: u32 = 1;
 const TCP_CLOSE: u32 = 7;
 const TCP_LISTEN: u32 = 10;
 
@@ -40,11 +40,13 @@ pub(crate) fn list() -> io::Result<Vec<(Protocol, Socket)>> {
     let mut all = Vec::new();
     for protocol in [Protocol::Tcp, Protocol::Udp] {
         for family in [AF_INET, AF_INET6] {
-            let found: Vec<Socket> = request(
-                SockProtocol::NetlinkSockDiag,
-                Query { family, protocol },
-                NLM_F_DUMP,
-            )?;
+            let states = match protocol {
+                Protocol::Tcp => 1 << TCP_LISTEN,
+                // the states of a socket without a peer, and with one
+                Protocol::Udp => 1 << TCP_CLOSE | 1 << TCP_ESTABLISHED,
+            };
+            let query = Request::list(family, protocol, states);
+            let found: Vec<Socket> = request(SockProtocol::NetlinkSockDiag, query, NLM_F_DUMP)?;
             all.extend(found.into_iter().map(|socket| (protocol, socket)));
         }
     }
@@ -52,16 +54,38 @@ pub(crate) fn list() -> io::Result<Vec<(Protocol, Socket)>> {
     Ok(all)
 }
 
-/// `struct inet_diag_req_v2`. It has 56 bytes: the family at offset 0, the protocol at 1, and a
-/// mask of the wanted states at 4. The rest stays zero.
-struct Query {
-    family: i32,
-    protocol: Protocol,
+/// `struct inet_diag_sockid`: the local and the remote port, both addresses in 16 bytes each, the
+/// interface and the cookie.
+pub(crate) type SocketId = [u8; 48];
+
+/// `struct inet_diag_req_v2`, and the type of its message.
+pub(crate) struct Request {
+    pub(crate) message_type: u16,
+    pub(crate) family: i32,
+    pub(crate) protocol: Protocol,
+    /// A mask of the wanted attributes.
+    pub(crate) extensions: u8,
+    /// A mask of the wanted states.
+    pub(crate) states: u32,
+    pub(crate) id: SocketId,
 }
 
-impl NetlinkSerializable for Query {
+impl Request {
+    pub(crate) fn list(family: i32, protocol: Protocol, states: u32) -> Request {
+        Request {
+            message_type: SOCK_DIAG_BY_FAMILY,
+            family,
+            protocol,
+            extensions: 0,
+            states,
+            id: [0; _],
+        }
+    }
+}
+
+impl NetlinkSerializable for Request {
     fn message_type(&self) -> u16 {
-        SOCK_DIAG_BY_FAMILY
+        self.message_type
     }
 
     fn buffer_len(&self) -> usize {
@@ -69,13 +93,14 @@ impl NetlinkSerializable for Query {
     }
 
     fn serialize(&self, buffer: &mut [u8]) {
-        let (protocol, states): (_, u32) = match self.protocol {
-            Protocol::Tcp => (IPPROTO_TCP, 1 << TCP_LISTEN),
-            // the states of a socket without a peer, and with one
-            Protocol::Udp => (IPPROTO_UDP, 1 << TCP_CLOSE | 1 << TCP_ESTABLISHED),
+        let protocol = match self.protocol {
+            Protocol::Tcp => IPPROTO_TCP,
+            Protocol::Udp => IPPROTO_UDP,
         };
         buffer[..2].copy_from_slice(&[self.family, protocol].map(|number| number.to_le_bytes()[0]));
-        buffer[4..8].copy_from_slice(&states.to_ne_bytes());
+        buffer[2] = self.extensions;
+        buffer[4..8].copy_from_slice(&self.states.to_ne_bytes());
+        buffer[8..].copy_from_slice(&self.id);
     }
 }
 
@@ -92,18 +117,23 @@ impl NetlinkDeserializable for Socket {
 /// at 44.
 fn parse(payload: &[u8]) -> Option<Socket> {
     let (message, attributes) = payload.split_at_checked(72)?;
-    let ip = if i32::from(message[0]) == AF_INET {
-        IpAddr::from(*message[8..].first_chunk::<4>()?)
-    } else {
-        IpAddr::from(*message[8..].first_chunk::<16>()?).to_canonical()
-    };
     let cgroup = attribute(attributes, INET_DIAG_CGROUP_ID);
     Some(Socket {
-        address: (ip, u16::from_be_bytes(*message[4..].first_chunk()?)).into(),
+        address: address_at(message, 8, 4)?,
         has_peer: u32::from(message[1]) == TCP_ESTABLISHED,
         cookie: u64::from_ne_bytes(*message[44..].first_chunk()?),
         cgroup: cgroup.first_chunk().copied().map(u64::from_ne_bytes),
     })
+}
+
+/// Reads an address and a port at their offsets in `struct inet_diag_msg`.
+pub(crate) fn address_at(message: &[u8], ip: usize, port: usize) -> Option<SocketAddr> {
+    let ip = if i32::from(message[0]) == AF_INET {
+        IpAddr::from(*message[ip..].first_chunk::<4>()?)
+    } else {
+        IpAddr::from(*message[ip..].first_chunk::<16>()?).to_canonical()
+    };
+    Some((ip, u16::from_be_bytes(*message[port..].first_chunk()?)).into())
 }
 
 /// Returns the value of one among the attributes of a netlink message; empty if it is missing.

@@ -18,6 +18,7 @@ use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
 use crate::operation::{self, Operation};
 use crate::rollout::RolloutProgress;
+use crate::superseded::{Absence, Boot, Servers};
 use crate::volume::VolumeRecords;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
@@ -94,6 +95,10 @@ pub struct Cluster {
     pub checks: BTreeMap<Checker, Checks>,
     /// What each machine has checked. Read it with [`Cluster::condition`].
     pub conditions: BTreeMap<MachineId, Conditions>,
+    /// Where the units of each boot of a machine listen.
+    pub servers: BTreeMap<Boot, Servers>,
+    /// Which of these servers are superseded.
+    pub superseded: BTreeMap<String, Absence>,
     /// For each need of a unit, how many units have it.
     pub needs: BTreeMap<Subject, usize>,
     /// The machine that leads the cluster.
@@ -231,6 +236,8 @@ impl Cluster {
             RecordChange::Condition(id, subject, condition) => {
                 set_nested(&mut self.conditions, id, subject, condition)
             }
+            RecordChange::Servers(boot, record) => set(&mut self.servers, boot, record),
+            RecordChange::Superseded(name, entry) => set(&mut self.superseded, name, entry),
             RecordChange::Leader(machine) => self.leader = machine,
         }
     }

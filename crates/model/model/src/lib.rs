@@ -31,6 +31,7 @@
 //! | [`network`] | the cluster's private network |
 //! | [`volume`] | the directories in which units keep data, and their records |
 //! | [`endpoints`], [`names`] | where clients find the units that take requests |
+//! | [`superseded`] | which connections end after a failover |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
 //!
 //! The crate has no clock, no randomness and no I/O: time is an argument.
@@ -94,6 +95,7 @@ pub mod routing;
 pub mod run;
 pub mod spec;
 pub mod stand_in;
+pub mod superseded;
 pub mod text;
 mod time_span;
 pub mod unit;

@@ -111,6 +111,13 @@ impl Machine {
         self.network.as_ref()?.address
     }
 
+    /// The addresses at which it can be reached, without those of units.
+    pub fn all_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let registered = self.address.parse().ok();
+        let others = registered.into_iter().chain(self.network_address());
+        self.own_addresses.iter().copied().chain(others)
+    }
+
     /// Whether it is in a network that closes all ports of units.
     pub fn has_closed_network(&self) -> bool {
         self.network.as_ref().is_some_and(|state| state.closed)

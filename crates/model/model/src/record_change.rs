@@ -13,6 +13,7 @@ use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
 use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
+use crate::superseded::{Absence, Boot, Servers};
 use crate::volume::VolumeChange;
 use crate::{
     Assignment, Cordon, Losses, LostMachine, Machine, MachineId, MoveRequest, RanOn, Reschedule,
@@ -78,6 +79,10 @@ pub enum RecordChange {
     Checks(Checker, Option<Checks>),
     /// `condition/<machine>/<subject>`
     Condition(MachineId, Subject, Option<Condition>),
+    /// `servers/<machine>/<boot>`
+    Servers(Boot, Option<Servers>),
+    /// `superseded/<name>`
+    Superseded(String, Option<Absence>),
     /// `leader`
     Leader(Option<MachineId>),
 }
@@ -141,6 +146,8 @@ impl RecordChange {
             | RecordChange::Displaced(..)
             | RecordChange::Claim(..)
             | RecordChange::Checks(..)
+            | RecordChange::Servers(..)
+            | RecordChange::Superseded(..)
             | RecordChange::Condition(..)
             | RecordChange::Volume(_)
             | RecordChange::Rollout(..)

@@ -38,6 +38,14 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
         .filter(|machine| !machine.leaving)
         .map(|machine| &machine.id)
     {
+        if let Some(found) = cluster.condition(id, &Subject::Connections) {
+            let message = format!(
+                "Clients on {} may hang for many minutes after the failover of their server: {}.",
+                machine(id),
+                found.reason
+            );
+            problems.push(ProblemKind::Cluster.with(Severity::Limit, message));
+        }
         let conditions = cluster.conditions.get(id).into_iter().flatten();
         for (subject, condition) in conditions.filter(|(_, condition)| condition.is_false()) {
             let (place, reason) = (machine(id), &condition.reason);
@@ -54,7 +62,7 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
                 ))),
                 Subject::Listeners => Some(ProblemKind::Cluster.with(
                     Severity::Unknown,
-                    format!("Open ports are not checked on {place}: {reason}."),
+                    format!("Open ports are not checked on {place}, and the clients of its units may hang after a failover: {reason}."),
                 )),
                 Subject::Other(name) => Some(
                     ProblemKind::Cluster

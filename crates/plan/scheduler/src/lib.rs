@@ -43,6 +43,7 @@ mod retain;
 mod score;
 mod simulate;
 mod snapshot;
+mod supersede;
 mod volumes;
 
 use model::ChangeSet;
@@ -58,6 +59,7 @@ pub use recall::recall;
 pub use recover::{Noticed, Recovery, recover};
 pub use simulate::{Hypothesis, simulate};
 pub use snapshot::{Retention, retention};
+pub use supersede::{Supersession, supersede};
 
 /// What should change in a cluster. To plan repeatedly, keep a [`Planner`].
 pub fn plan(cluster: &Cluster, context: &PlanContext) -> Plan {

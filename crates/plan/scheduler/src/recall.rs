@@ -20,7 +20,7 @@ use unitfile::UnitName;
 use crate::{PlanContext, Planner};
 
 /// For how long after its loss a machine gets its plain units back.
-const SHORT_OUTAGE: Duration = Duration::from_secs(10);
+pub(crate) const SHORT_OUTAGE: Duration = Duration::from_secs(10);
 
 /// Returns the moves that undo the failovers of machines that have just returned.
 pub fn recall(cluster: &Cluster, context: &PlanContext) -> Vec<Change> {

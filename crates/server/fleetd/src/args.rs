@@ -61,6 +61,8 @@ pub enum Command {
         /// The program through which a command runs, with its arguments; may be empty.
         wrapper: Vec<String>,
     },
+    /// End the connections to superseded units. Only fleetd runs this command, with these arguments.
+    EndConnections(Vec<String>),
     /// Work on a volume. Only fleetd runs this command, with these arguments.
     Volume(Vec<String>),
     /// Lead units to the relay of DNS queries, or past it. Only systemd runs this command.
@@ -199,6 +201,7 @@ fn subcommand(name: &str, mut arguments: impl Iterator<Item = String>) -> Option
     Some(match name {
         "version" => Command::Version,
         "volume" => Command::Volume(arguments.collect()),
+        connections::COMMAND => Command::EndConnections(arguments.collect()),
         "guard-lease" => {
             let (tokens, drop_ins) = (arguments.next()?, arguments.next()?);
             Command::GuardLease(tokens.into(), drop_ins.into())

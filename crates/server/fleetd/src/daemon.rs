@@ -8,6 +8,7 @@
 
 mod agent;
 mod conditions;
+mod connections;
 mod contents;
 mod engine;
 mod liveness;
@@ -193,12 +194,13 @@ impl Daemon {
         let network_files = directories.network;
         // only a real machine has a network, and a front
         let names = network_files.and(directories.names.clone());
+        let receipts = directories.receipts.clone();
         let inspector = has_real_machine.then(|| {
             Inspector::new(
                 registry.clone(),
                 systemd.clone(),
                 conditions::helpers(directories.names.as_ref()),
-                directories.receipts.clone(),
+                receipts.clone(),
             )
         });
         let agent = Agent::new(
@@ -273,6 +275,9 @@ impl Daemon {
         let network = daemon.start_network(network_files, handle.clone());
         if let Some(cluster) = handle.as_ref().filter(|_| network_files.is_some()) {
             daemon.start_front(cluster.clone(), sites);
+        }
+        if network_files.is_some() {
+            daemon.start_connections(receipts, network.clone());
         }
         daemon.start_membership(&config, membership, network);
         daemon.start_agent();

@@ -84,6 +84,11 @@ fn main() -> ExitCode {
             service_process::survive_reload();
             return volumes::task::main(&arguments);
         }
+        Ok(args::Command::EndConnections(peers)) => {
+            service_process::rename(c"fleet-task");
+            service_process::survive_reload();
+            return exit_code(connections::end_connections(&peers));
+        }
         Ok(args::Command::LinkRelay { directory, is_up }) => {
             let files = NameFiles::new(directory);
             return run_service(c"fleet-names", async {

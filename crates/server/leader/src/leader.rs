@@ -48,6 +48,7 @@ pub(crate) async fn lead(
         planner: Planner::default(),
         operations: operations::Planner::default(),
         next_step: None,
+        next_supersession: None,
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
         claim_expiry: ClaimExpiry::default(),
@@ -76,6 +77,8 @@ struct Leader<'a> {
     operations: operations::Planner,
     /// When the operations of this round need another look, even if no record changes.
     next_step: Option<Duration>,
+    /// When a copy on a lost machine may be superseded, even if no record changes.
+    next_supersession: Option<Duration>,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
     claim_expiry: ClaimExpiry,
@@ -94,6 +97,7 @@ impl Leader<'_> {
             }
             let plan = self.schedule().await?;
             let revision = self.mirror.cluster().revision;
+            self.list_superseded().await?;
             self.advance_operations().await?;
             self.list_checks().await?;
             // Wait only if nothing has changed meanwhile. Compare the revision too, because
@@ -154,6 +158,26 @@ impl Leader<'_> {
         Ok(plan)
     }
 
+    /// Tells the machines which connections to end. A failure is only logged, so that units are still
+    /// scheduled.
+    async fn list_superseded(&mut self) -> Result<(), EndReason> {
+        if !self.options.has_real_machines {
+            return Ok(());
+        }
+        let plan = scheduler::supersede(self.mirror.cluster(), self.clock.now());
+        self.next_supersession = plan.replan_at;
+        let write = self
+            .leadership
+            .put_superseded(&plan.entries, &plan.obsolete);
+        match write.await {
+            Ok(revision) => self.follow_until(revision).await,
+            Err(error) => {
+                tracing::warn!(%error, "cannot list the superseded units");
+                Ok(())
+            }
+        }
+    }
+
     /// Takes the next steps of deployments, rollouts and other operations.
     async fn advance_operations(&mut self) -> Result<(), EndReason> {
         self.next_step = self.pace.deployments_wait_until(self.clock.now());
@@ -203,7 +227,7 @@ impl Leader<'_> {
     /// Asks the machines whether they have the programs, files and users that no unit has needed
     /// before, and gives them a moment to answer.
     async fn check_new_needs(&mut self) -> Result<(), EndReason> {
-        if !self.options.lists_checks {
+        if !self.options.has_real_machines {
             return Ok(());
         }
         let lists = self
@@ -395,6 +419,7 @@ impl Leader<'_> {
             () = self.condition_recorder.ready() => {}
             () = self.clock.sleep_until(plan.replan_at) => {}
             () = self.clock.sleep_until(self.next_step) => {}
+            () = self.clock.sleep_until(self.next_supersession) => {}
             () = self.clock.sleep_until(self.claim_expiry.next_expiry()) => {}
             () = sleep(LeaseMonitor::RECHECK_INTERVAL), if !self.unresponsive.is_empty() => {}
             _ = reconcile_timer.tick() => {}

@@ -35,8 +35,8 @@ pub struct Options {
     /// The mass-failure protection: when more than this percentage of the machines, and at least
     /// two, are lost at once, their units stay assigned to them. 100 disables it.
     pub brake_percent: u32,
-    /// Whether the leader asks the machines for checks. Simulated machines would not answer.
-    pub lists_checks: bool,
+    /// Whether the machines carry out checks and have connections. Simulated machines do neither.
+    pub has_real_machines: bool,
     /// Tells whether the store stays writable while any one machine reboots.
     pub can_lose_machine: Arc<dyn Fn() -> bool + Send + Sync>,
 }
@@ -46,7 +46,7 @@ impl Default for Options {
         Options {
             reconcile_interval: Duration::from_secs(2),
             brake_percent: 50,
-            lists_checks: false,
+            has_real_machines: false,
             can_lose_machine: Arc::new(|| true),
         }
     }

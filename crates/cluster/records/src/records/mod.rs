@@ -39,6 +39,8 @@
 //! | `backup/<unit>` | latest and next backup of the unit's volumes | their machine |
 //! | `checks/<machine>`, `checks/@all` | what a machine, or every machine, is to check | leader |
 //! | `condition/<machine>/<subject>` | result of a check | that machine |
+//! | `servers/<machine>/<boot>` | where the units of the machine listen | that machine |
+//! | `superseded/<machine>/<boot>` | servers of an absent boot whose connections are to end | leader |
 //! | `front/<name>` | entry in the table of the front: a domain, instances, a machine | leader |
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |

@@ -10,6 +10,7 @@ use model::content::{CopyRecord, Digest};
 use model::deployment::{Content, SetRecord};
 use model::fence::Claim;
 use model::run::RunLog;
+use model::superseded::{Absence, Boot, Servers};
 use model::volume::{BackupRecord, Inventory, Replica, VolumeChange, VolumeName};
 use model::{
     Cluster, Cordon, Losses, LostMachine, MachineId, MoveRequest, RanOn, RecordChange, Reschedule,
@@ -155,6 +156,15 @@ table! {
     /// present ones.
     "schedule/" + MachineId => ScheduleHeader,
         change: RecordChange::ScheduleHeader;
+
+    /// Written by the machine, without a lease, and deleted by it when it leaves. The leader deletes
+    /// the records of earlier boots.
+    "servers/" + Boot => Servers,
+        change: RecordChange::Servers;
+
+    /// Written and deleted by the leader.
+    "superseded/" + String => Absence,
+        change: RecordChange::Superseded;
 
     /// Written by the API, which adds deployments, and by the leader, which records their progress.
     ///

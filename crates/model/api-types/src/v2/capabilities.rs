@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::MachineSummary;
 
 /// The release that has added each protocol. Protocol 0 is the API of fleet 1.0.
-const RELEASES: [(u32, &str); 7] = [
+const RELEASES: [(u32, &str); 8] = [
     (1, "1.0"),
     (2, "1.1"),
     (3, "1.2"),
@@ -14,6 +14,7 @@ const RELEASES: [(u32, &str); 7] = [
     (5, "1.4"),
     (6, "1.5"),
     (7, "1.6"),
+    (8, "1.7"),
 ];
 
 /// The response of `GET /fleet/v2/capabilities`.

@@ -52,6 +52,9 @@ pub enum Subject {
     PrivateListener(String, PortRange),
     /// The machine can tell who listens on it. Only a machine that cannot publishes this.
     Listeners,
+    /// The machine can end its connections to superseded copies. Only a machine that cannot publishes
+    /// this, as unknown: earlier releases take a false condition that they do not know for a fault.
+    Connections,
     /// The latest backup of this unit is where a restore would look for it.
     Backup(UnitName),
     /// This part of Flotilla works on the machine, such as one of its services.
@@ -85,6 +88,7 @@ impl Subject {
                 format!("port {ports} of {unit}")
             }
             Subject::Listeners => "the ports of units".to_owned(),
+            Subject::Connections => "the connections to superseded units".to_owned(),
             Subject::Backup(unit) => format!("the backup of {unit}"),
             Subject::File(name) | Subject::Helper(name) | Subject::Other(name) => name.clone(),
         }
@@ -140,6 +144,7 @@ impl Subject {
             ("configuration", "") => Subject::Configuration,
             ("engine", "") => Subject::Engine,
             ("listeners", "") => Subject::Listeners,
+            ("connections", "") => Subject::Connections,
             (_, "") => return None,
             ("private-listener", rest) => {
                 let (unit, ports) = rest.rsplit_once(':')?;
@@ -200,6 +205,7 @@ impl fmt::Display for Subject {
             Subject::Listener(unit, ports) => write!(f, "listener:{unit}:{ports}"),
             Subject::PrivateListener(unit, ports) => write!(f, "private-listener:{unit}:{ports}"),
             Subject::Listeners => f.write_str("listeners"),
+            Subject::Connections => f.write_str("connections"),
             Subject::Backup(unit) => write!(f, "backup:{unit}"),
             Subject::Helper(name) => write!(f, "helper:{name}"),
             Subject::Other(text) => f.write_str(text),

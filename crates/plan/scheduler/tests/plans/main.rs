@@ -7,4 +7,5 @@ mod histories;
 mod many;
 mod properties;
 mod scenarios;
+mod superseded;
 mod support;

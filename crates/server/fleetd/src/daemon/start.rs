@@ -302,7 +302,7 @@ impl Daemon {
             options: ::leader::Options {
                 reconcile_interval: config.engine_reconcile_interval,
                 brake_percent: config.brake_percent,
-                lists_checks: self.inspector.is_some(),
+                has_real_machines: self.inspector.is_some(),
                 can_lose_machine: Arc::new(move || {
                     cluster
                         .as_ref()

@@ -1,0 +1,66 @@
+//! Ends this machine's connections to [superseded](model::superseded) copies of units, so that their
+//! clients connect to the successors.
+//!
+//! | module | runs in | |
+//! |---|---|---|
+//! | `publish` | fleetd | records where the units of this machine listen |
+//! | `follow` | fleetd | starts a task for each new entry of the leader's list |
+//! | `task` | that task | ends the connections in all network namespaces |
+
+mod follow;
+mod publish;
+mod task;
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use model::superseded::{Absence, SUPPORTED};
+use records::{Membership, Registry};
+use tokio::sync::watch;
+
+pub use publish::ThisMachine;
+pub use task::{COMMAND, end_connections};
+
+/// What this crate needs of a machine.
+#[derive(Clone)]
+pub struct Connections {
+    /// The cluster's records.
+    pub registry: Registry,
+    /// The units and addresses of the machine.
+    pub machine: Arc<dyn ThisMachine>,
+    /// The directory that has a file for each unit of the cluster.
+    pub receipts: PathBuf,
+}
+
+impl Connections {
+    /// Works for as long as one registration of the machine lasts.
+    #[boxed::future]
+    pub async fn run(&self, membership: Membership) -> Infallible {
+        let mut table = self.registry.watch_table::<Absence>("").await;
+        let entries = watch::Sender::new(table.entries.clone());
+        let forward = async {
+            loop {
+                table.changed().await;
+                entries.send_if_modified(|known| {
+                    let has_changed = *known != table.entries;
+                    if has_changed {
+                        known.clone_from(&table.entries);
+                    }
+                    has_changed
+                });
+            }
+        };
+        let publish = async {
+            let mut changes = entries.subscribe();
+            // cannot fail: this function has the sender
+            _ = changes.wait_for(|it| it.contains_key(SUPPORTED)).await;
+            self.publish_servers(&membership).await
+        };
+        tokio::select! {
+            never = forward => never,
+            never = publish => never,
+            never = follow::end_superseded(self.registry.own_conditions(), entries.subscribe()) => never,
+        }
+    }
+}

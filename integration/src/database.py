@@ -1,16 +1,15 @@
 """Commits numbers to whichever of the machines in argv runs the database.
 
-Prints each number with the time at which its commit was acknowledged.
+Prints each number with the time at which its commit was acknowledged. Ends with its input.
 """
-import itertools, sys, time
+import itertools, os, sys, threading, time
 import psycopg2
 
+threading.Thread(target=lambda: os._exit(len(sys.stdin.read()))).start()
 numbers = itertools.count(1)
 for host in itertools.cycle(sys.argv[1:]):
     try:
-        # without the two limits, a machine that has lost its power holds the client for minutes
-        database = psycopg2.connect(host=host, connect_timeout=2, tcp_user_timeout=1000,
-                                    keepalives_idle=1, keepalives_interval=1)
+        database = psycopg2.connect(host=host)
         database.autocommit = True
         for number in numbers:
             database.cursor().execute("INSERT INTO commits VALUES (%s)", (number,))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -11,6 +11,8 @@ use anyhow::{Context, Result, ensure};
 use crate::{Cluster, shell, wait_for};
 
 const CLIENT: &str = include_str!("database.py");
+
+const PYTHON: &str = "/usr/bin/python3";
 
 const COMMITS: &str = "CREATE TABLE IF NOT EXISTS commits (number bigint PRIMARY KEY)";
 
@@ -137,24 +139,23 @@ impl<'a> Database<'a> {
         })
     }
 
-    /// A client outside the machines, with the login.
-    fn client(&self, program: &str) -> Command {
-        let mut client = self.cluster.lab.command(program);
-        client.envs([
+    /// The variables with which a client logs in.
+    pub(crate) fn login(&self) -> [(&str, &str); 4] {
+        [
             ("PGUSER", self.user),
             ("PGPORT", self.port),
             ("PGPASSWORD", "lab"),
-        ]);
-        client.envs([("PGDATABASE", "postgres"), ("PGCONNECT_TIMEOUT", "5")]);
-        client
+            ("PGDATABASE", "postgres"),
+        ]
     }
 
-    /// A client of the machine that has `db.service` now.
+    /// A client outside the machines, for the machine that has `db.service` now.
     fn client_of_holder(&self, program: &str) -> Result<Command> {
         let holder = self
             .cluster
             .machine(&self.cluster.wait_active("db.service")?)?;
-        let mut client = self.client(program);
+        let mut client = self.cluster.lab.command(program);
+        client.envs(self.login()).env("PGCONNECT_TIMEOUT", "5");
         client.env("PGHOST", holder.address().to_string());
         Ok(client)
     }
@@ -198,7 +199,7 @@ impl<'a> Database<'a> {
     /// pgbench cannot be started.
     pub fn start_load(&self) -> Result<Child> {
         let mut pgbench = self.client_of_holder("pgbench")?;
-        let quiet = std::process::Stdio::null;
+        let quiet = Stdio::null;
         Ok(pgbench
             .args(["-n", "-c2", "-R100", "-T600"])
             .stdout(quiet())
@@ -206,15 +207,39 @@ impl<'a> Database<'a> {
             .spawn()?)
     }
 
-    /// Commits numbers before, during and after a disturbance.
+    /// Commits numbers before, during and after a disturbance, from a machine without the database.
     ///
     /// # Errors
     /// The disturbance fails, or the database does not answer afterwards.
     pub fn write_during(&self, disturb: impl FnOnce() -> Result<()>) -> Result<Outcome> {
+        let holder = self.cluster.wait_active("db.service")?;
+        let mut machines = self.cluster.lab.machines().iter();
+        let other = machines.find(|it| it.is_running() && it.name() != holder);
+        let python = other.context("no other machine runs")?.command([PYTHON])?;
+        self.write_with(python, disturb)
+    }
+
+    /// The same from outside of the cluster, for disturbances that reboot all machines. Nothing ends the
+    /// connection of this client after a failover.
+    ///
+    /// # Errors
+    /// As for [`write_during`](Self::write_during).
+    pub fn write_from_outside_during(
+        &self,
+        disturb: impl FnOnce() -> Result<()>,
+    ) -> Result<Outcome> {
+        self.write_with(self.cluster.lab.command(PYTHON), disturb)
+    }
+
+    fn write_with(
+        &self,
+        mut python: Command,
+        disturb: impl FnOnce() -> Result<()>,
+    ) -> Result<Outcome> {
         self.query("TRUNCATE commits")?;
         let log = self.cluster.lab.folder().join("commits");
-        let mut python = self.client("/usr/bin/python3");
-        python.args(["-c", CLIENT]).stdout(File::create(&log)?);
+        python.envs(self.login()).args(["-c", CLIENT]);
+        python.stdin(Stdio::piped()).stdout(File::create(&log)?);
         python.args(
             self.cluster
                 .lab
@@ -285,8 +310,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // it may have ended
-        _ = self.client.kill();
+        // this closes its input first
         _ = self.client.wait();
     }
 }

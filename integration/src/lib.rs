@@ -36,6 +36,7 @@ mod disk;
 mod docker;
 mod etcd;
 mod examples;
+pub mod failover;
 mod faults;
 mod fleet;
 pub mod guard;

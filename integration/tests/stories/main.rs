@@ -18,6 +18,7 @@ mod compatibility;
 mod conditions;
 mod configuration;
 mod conformance;
+mod connections;
 mod container_engine;
 mod contents;
 mod costs;

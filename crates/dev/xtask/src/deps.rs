@@ -68,6 +68,15 @@ pub(crate) const EVERYDAY: Packages = &[
     "redis-server",
 ];
 
+/// The servers and clients of `integration::failover`, beside PostgreSQL.
+pub(crate) const DEFAULT_CLIENTS: Packages = &[
+    "docker.io",
+    "python3-redis",
+    "python3-rq",
+    "python3-sqlalchemy",
+    "redis-server",
+];
+
 /// What the other short stories add.
 pub(crate) const SHORT_STORIES: Packages = &[
     "docker.io",

@@ -139,7 +139,12 @@ pub(crate) fn prepare_main() -> Result<()> {
 pub(crate) fn prepare_short() -> Result<()> {
     let install = || {
         prepare_main()?;
-        deps::ensure(&[deps::SHORT_STORIES, deps::PATRONI, deps::RELEASES])?;
+        deps::ensure(&[
+            deps::SHORT_STORIES,
+            deps::DEFAULT_CLIENTS,
+            deps::PATRONI,
+            deps::RELEASES,
+        ])?;
         integration::api_tools()?;
         integration::create_common_releases()
     };

@@ -9,10 +9,7 @@ import psycopg2
 log = open(f"/mnt/shared/orders-{socket.gethostname()}", "a", buffering=1)
 while True:
     try:
-        database = psycopg2.connect(
-            "host=db.fleet.internal user=postgres password=lab connect_timeout=2 "
-            "tcp_user_timeout=2000 keepalives_idle=1 keepalives_interval=1"
-        )
+        database = psycopg2.connect("host=db.fleet.internal user=postgres password=lab")
         database.autocommit = True
         while True:
             order = str(uuid.uuid4())

@@ -15,7 +15,6 @@ DATABASES = {
     "default": {
         "ENGINE": "django.db.backends.postgresql",
         "NAME": os.environ["PGDATABASE"],
-        "OPTIONS": {"connect_timeout": 2, "tcp_user_timeout": 2000},
     }
 }
 

@@ -65,9 +65,6 @@ def production(database="postgres"):
         password=PRODUCTION["PGPASSWORD"],
         target_session_attrs="read-write",
         connect_timeout=5,
-        keepalives_idle=5,
-        keepalives_interval=5,
-        tcp_user_timeout=20000,
     )
 
 

@@ -9,6 +9,7 @@ mod cpu;
 mod detect;
 mod edit;
 mod exec;
+mod failover;
 mod files;
 mod growth;
 mod health;
@@ -78,6 +79,8 @@ enum Benchmark {
     Edit(edit::Options),
     /// Throughput of PostgreSQL on a replicated volume and with Patroni, and its pause and loss at a power cut
     Replicate(replicate::Options),
+    /// Time until clients with default settings work again after a failover, beside a new connection
+    Failover(failover::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
     /// Bytes and processor time of 100 and 1,000 simulated machines that join, rest, update and fail
@@ -156,6 +159,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Replicate(own_options) => {
             deps::ensure(&[deps::SHOP, deps::PATRONI])?;
             replicate::run(|| boot_cluster(options), own_options)
+        }
+        Benchmark::Failover(own_options) => {
+            deps::ensure_lab()?;
+            deps::ensure(&[deps::SHOP, deps::PATRONI, deps::DEFAULT_CLIENTS])?;
+            let boot = || boot_in(Lab::unique("bench")?.with_docker()?, 3, options);
+            failover::run(boot, own_options)
         }
         Benchmark::Growth(own_options) => {
             deps::ensure(&[deps::SHOP, deps::MAIN_STORIES])?;

@@ -64,6 +64,8 @@ pub(super) struct Figures {
     pub(super) restarts: usize,
     /// Copies that were started and removed again while the original kept running.
     pub(super) extra_copies: usize,
+    /// How often a machine has ended its connections to a copy, whether it had any or not.
+    pub(super) resets: usize,
 }
 
 impl Figures {
@@ -73,6 +75,7 @@ impl Figures {
         self.pause = self.pause.max(other.pause);
         self.restarts += other.restarts;
         self.extra_copies += other.extra_copies;
+        self.resets += other.resets;
     }
 }
 
@@ -98,6 +101,10 @@ impl Harm {
             {
                 figures.push(("failed requests", own.failed, plain.failed));
             }
+            // a restart ends the connections on the plain server too
+            if plain.restarts == 0 {
+                figures.push(("resets of connections", own.resets, plain.resets));
+            }
             for (name, own, plain) in figures {
                 if own > plain {
                     excesses.push(format!(
@@ -119,6 +126,7 @@ impl fmt::Display for Harm {
                 (it.failed, "failed"),
                 (it.restarts, "restarted"),
                 (it.extra_copies, "extra"),
+                (it.resets, "reset"),
             ];
             let counts = counts.iter().filter(|(count, _)| *count > 0);
             let counts = String::from_iter(counts.map(|(count, name)| format!(", {count} {name}")));
@@ -150,19 +158,20 @@ impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "  event                count  writes lost  requests failed  longest pause, s   restarts  extra copies"
+            "  event                count  writes lost  requests failed  longest pause, s   restarts  extra copies   resets"
         )?;
         for (kind, (count, sums)) in &self.0 {
             let pair = |cell: fn(&Figures) -> String| sums.each_ref().map(cell).join(" / ");
             writeln!(
                 f,
-                "  {:21}{count:5}{:>13}{:>17}{:>18}{:>11}{:>14}",
+                "  {:21}{count:5}{:>13}{:>17}{:>18}{:>11}{:>14}{:>9}",
                 kind.name(),
                 pair(|it| it.lost.to_string()),
                 pair(|it| it.failed.to_string()),
                 pair(|it| format!("{:.1}", it.pause.as_secs_f32())),
                 pair(|it| it.restarts.to_string()),
                 pair(|it| it.extra_copies.to_string()),
+                pair(|it| it.resets.to_string()),
             )?;
         }
         Ok(())
@@ -185,5 +194,14 @@ mod tests {
             cluster.beyond(&plain, Visits::Counted),
             ["restarts of redis: 1, on the plain server 0"]
         );
+    }
+
+    #[test]
+    fn connections_may_end_only_if_the_plain_server_restarts_their_service() {
+        let (mut cluster, mut plain) = (Harm::default(), Harm::default());
+        cluster.of(Service::Redis).resets = 2;
+        assert_eq!(cluster.beyond(&plain, Visits::Counted).len(), 1);
+        plain.of(Service::Redis).restarts = 1;
+        assert!(cluster.beyond(&plain, Visits::Counted).is_empty());
     }
 }

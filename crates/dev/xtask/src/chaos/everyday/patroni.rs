@@ -43,7 +43,7 @@ impl<'a> Patroni<'a> {
             }
         };
         let mut result = None;
-        let outcome = database.write_during(|| {
+        let outcome = database.write_from_outside_during(|| {
             result = Some(play()?);
             database.wait_for_standbys()
         })?;

@@ -1,4 +1,5 @@
-//! Counts the restarts of the application from each machine's systemd and journal, not from fleet.
+//! Counts the restarts of the application from each machine's systemd and journal, not from fleet. Also
+//! counts the resets of connections, which only fleetd logs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +19,9 @@ const ENDED: [&str; 2] = [
     "7ad2d189f7e94e70a38c781354912448",
     "d9b373ed55a64feb8242e02dbe79a49c",
 ];
+
+/// What fleetd logs. The story `connections` checks this text.
+const RESET: &str = "ended the connections to a superseded copy";
 
 /// The names of the services that are active on any machine, by invocation ID.
 pub(super) type Running = BTreeMap<String, String>;
@@ -80,6 +84,7 @@ impl Restarts {
         let (until, running) = (now()?, running(machines)?);
         for machine in machines {
             self.read_journal(machine, until)?;
+            self.count_resets(machine, until, harm)?;
         }
         // systemd has the last word if a journal has lost a line
         for (invocation, run) in &mut self.runs {
@@ -102,15 +107,34 @@ impl Restarts {
         Ok(())
     }
 
-    fn read_journal(&mut self, machine: &Machine, until: Duration) -> Result<()> {
+    /// Returns the entries of a journal since the last call of [`account`](Self::account).
+    fn entries(&self, machine: &Machine, until: Duration, options: &str) -> Result<String> {
         let timestamp = |time: Duration| format!("@{}.{:06}", time.as_secs(), time.subsec_micros());
-        let units = SERVICES.map(|unit| format!("UNIT={unit}")).join(" ");
         let script = format!(
-            "journalctl --sync; journalctl --quiet --output=json --since={} --until={} _PID=1 {units}",
+            "journalctl --sync; journalctl --quiet --since={} --until={} {options}",
             timestamp(self.since),
             timestamp(until)
         );
-        for line in machine.read(["sh", "-ec", &script])?.lines() {
+        machine.read(["sh", "-ec", &script])
+    }
+
+    fn count_resets(&self, machine: &Machine, until: Duration, harm: &mut Harm) -> Result<()> {
+        let log = self.entries(machine, until, "--output=cat _SYSTEMD_UNIT=fleet.service")?;
+        for line in log.lines().filter(|line| line.contains(RESET)) {
+            for unit in SERVICES
+                .iter()
+                .filter(|unit| line.contains(&format!("unit={unit}")))
+            {
+                harm.of(Service::of_unit(unit)).resets += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_journal(&mut self, machine: &Machine, until: Duration) -> Result<()> {
+        let units = SERVICES.map(|unit| format!("UNIT={unit}")).join(" ");
+        let options = format!("--output=json _PID=1 {units}");
+        for line in self.entries(machine, until, &options)?.lines() {
             let entry: Value = serde_json::from_str(line).context("parsing a journal entry")?;
             let field = |name: &str| entry[name].as_str().unwrap_or_default();
             let time = Duration::from_micros(field("__REALTIME_TIMESTAMP").parse()?);

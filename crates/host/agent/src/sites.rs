@@ -1,15 +1,35 @@
-//! Finds the running units that have a `Domain=`, without the cluster's records.
+//! Finds the sites and the ports of this machine's units, without the cluster's records.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use model::endpoints::Availability;
 use model::{ActiveState, Requirements};
+use unitfile::UnitName;
 
 use crate::Agent;
 use crate::blocking::run_blocking;
 
 impl Agent {
+    /// Returns the unit of each `Port=`. Unreadable unit files are left out.
+    #[boxed::future]
+    pub async fn declared_ports(&self) -> BTreeMap<u16, UnitName> {
+        let files = Arc::clone(&self.files);
+        let found = run_blocking(move || files.scan().unwrap_or_default()).await;
+        let mut ports = BTreeMap::new();
+        for (unit, found) in found.unwrap_or_default() {
+            if let Some(version) = found.file.version().filter(|_| found.phase.is_launched()) {
+                let options = version
+                    .spec
+                    .requirements
+                    .with_ports(&self.files.ports(&unit));
+                ports.extend(options.ports.iter().map(|port| (port.number, unit.clone())));
+            }
+        }
+        ports
+    }
+
     /// Returns the options and ports of the active units that have a domain.
     ///
     /// # Errors

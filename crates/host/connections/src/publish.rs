@@ -1,7 +1,7 @@
 //! Records where the units of this machine listen.
 //!
-//! The sockets come from the kernel, and not from `Port=`: a unit need not declare its ports, and may
-//! declare one that another program serves.
+//! The sockets come from the kernel: a unit need not declare its ports, and may declare one that another
+//! program serves. `Port=` decides only about containers whose unit is unknown, as with Compose.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -14,6 +14,7 @@ use model::{Machine, UnitState};
 use network::Listeners;
 use network_plan::{Listener, Owner, Protocol};
 use records::Membership;
+use tokio::sync::OnceCell;
 use tokio::time::sleep;
 use unitfile::UnitName;
 
@@ -30,6 +31,8 @@ pub trait ThisMachine: Send + Sync {
     fn machine(&self) -> Machine;
     /// The states of its units.
     fn states(&self) -> BTreeMap<UnitName, UnitState>;
+    /// The unit of each `Port=`.
+    fn declared_ports(&self) -> BoxFuture<'_, BTreeMap<u16, UnitName>>;
     /// The addresses of its units.
     fn floating_addresses(&self) -> BTreeSet<IpAddr>;
     /// Returns a future that ends at the first change of any of these after this call.
@@ -51,7 +54,7 @@ impl Connections {
                 sets_ttl: !machine.early_expiry,
                 addresses: machine.all_addresses().collect(),
                 floating: self.machine.floating_addresses(),
-                units: servers(listeners.known(), &self.machine.states()),
+                units: servers(listeners.known(), &*self.machine).await,
             };
             if published.as_ref() != Some(&servers) {
                 let written = membership.put_servers(&servers).await;
@@ -75,19 +78,35 @@ impl Connections {
 }
 
 /// Returns the units of the cluster that accept TCP connections from other machines.
-fn servers(
+async fn servers(
     listeners: BTreeSet<Listener>,
-    states: &BTreeMap<UnitName, UnitState>,
+    machine: &dyn ThisMachine,
 ) -> BTreeMap<UnitName, Server> {
+    let (states, declared_ports) = (machine.states(), OnceCell::new());
     let mut servers: BTreeMap<UnitName, Server> = BTreeMap::new();
-    for listener in listeners {
-        if let Owner::Unit(unit) = &listener.owner
-            && let Some((unit, state)) = states.get_key_value(unit.as_str())
-            && listener.protocol == Protocol::Tcp
-            && !listener.address.ip().is_loopback()
-        {
+    for Listener {
+        protocol,
+        address,
+        owner,
+    } in listeners
+    {
+        let Owner::Unit(owner) = owner else { continue };
+        if protocol != Protocol::Tcp || address.ip().is_loopback() {
+            continue;
+        }
+        let mut found = states.get_key_value(owner.as_str());
+        // the owner is an engine, or a container whose unit is unknown
+        if found.is_none() {
+            let ports = declared_ports
+                .get_or_init(|| machine.declared_ports())
+                .await;
+            found = ports
+                .get(&address.port())
+                .and_then(|it| states.get_key_value(it));
+        }
+        if let Some((unit, state)) = found {
             let server = servers.entry(unit.clone()).or_default();
-            server.sockets.insert(listener.address);
+            server.sockets.insert(address);
             let names = state.health.iter().flat_map(|health| &health.names);
             server.names.extend(names.cloned());
         }

@@ -69,6 +69,10 @@ impl ThisMachine for Sources {
         self.agent.states()
     }
 
+    fn declared_ports(&self) -> BoxFuture<'_, BTreeMap<u16, UnitName>> {
+        self.agent.declared_ports()
+    }
+
     fn floating_addresses(&self) -> BTreeSet<IpAddr> {
         self.agent.addresses().into_keys().collect()
     }

@@ -17,6 +17,8 @@ use crate::{Job, JobResult, Systemd, SystemdError, object_path, process};
 
 /// The end of the error name with which systemd rejects a unit file.
 const BAD_SETTING: &str = ".BadUnitSetting";
+/// What systemd logs when a step of a start exceeds `TimeoutStartSec=`.
+const TIMED_OUT: &str = "operation timed out. ";
 /// Service types whose start job ends before the program reports that it is ready.
 const TYPES_WITHOUT_READINESS: [&str; 3] = ["simple", "exec", "idle"];
 /// Pause before a service is checked for a failure. It is shorter than `RestartSec=` (100 ms by
@@ -44,11 +46,27 @@ impl DbusSystemd {
             other => return other,
         };
         let log_line = self.explain(name, Subject::FailedRun(started_at)).await;
-        JobResult::Failed(match log_line {
+        let explanation = match log_line {
             Some(line) if reason == "failed" => line,
             Some(line) => format!("{reason}: {line}"),
             None => reason,
-        })
+        };
+        let limit = self.exceeded_limit(name, &explanation).await;
+        JobResult::Failed(explanation + &limit.unwrap_or_default())
+    }
+
+    /// Names the limit of a service's start if systemd says that it was exceeded. systemd does not.
+    async fn exceeded_limit(&self, name: &UnitName, explanation: &str) -> Option<String> {
+        if !explanation.contains(TIMED_OUT) {
+            return None;
+        }
+        let path = object_path::path_of_unit(name.as_str());
+        let limit: u64 = self
+            .property(&path, SERVICE, "TimeoutStartUSec")
+            .await
+            .ok()?;
+        let limit = model::format_time_span(Duration::from_micros(limit).as_secs());
+        Some(format!(" The limit is {limit} (TimeoutStartSec=)"))
     }
 
     /// Adds the journal's explanation to the error with which systemd rejects a unit file.

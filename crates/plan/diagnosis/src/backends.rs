@@ -20,7 +20,7 @@ pub enum Reach {
     Pending,
     /// A request of the front reaches it.
     Reached,
-    /// It takes no requests yet, and no health check says that it has finished starting.
+    /// It takes no requests yet, and no health check has tried its port.
     MayBeStarting(String),
     /// The front does not reach it, for this reason.
     Unreached(String),
@@ -96,7 +96,7 @@ fn judge(cluster: &Cluster, probe: &EndpointProbe<'_>) -> Option<Reach> {
         return Some(Reach::Reached);
     }
     let is_not_serving = matches!(own.cause(), Cause::Refused | Cause::Unanswered);
-    if is_not_serving && probe.copy.requirements.health_check.is_none() {
+    if is_not_serving && probe.may_listen_late() {
         return Some(Reach::MayBeStarting(failure(&own.reason)));
     }
     if own.is_false() {

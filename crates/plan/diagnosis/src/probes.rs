@@ -35,6 +35,18 @@ pub(crate) struct EndpointProbe<'a> {
     pub(crate) would_activate: bool,
 }
 
+impl EndpointProbe<'_> {
+    /// Whether the unit can be ready before it listens, because no health check tries the port.
+    pub(crate) fn may_listen_late(&self) -> bool {
+        let check = self.copy.requirements.health_check.as_ref();
+        check.is_none_or(|check| {
+            !check
+                .with_ports(&self.copy.state.ports)
+                .tries_port(self.address.port())
+        })
+    }
+}
+
 /// A port at which a front expects visitors.
 pub(crate) struct FrontProbe<'a> {
     pub(crate) machine: &'a MachineId,

@@ -14,7 +14,7 @@ use unitfile::UnitName;
 use crate::probes::{EndpointProbe, Probes};
 use crate::{listed, machine};
 
-/// For how many seconds a unit without a health check may be active before it listens.
+/// For how many seconds a unit may be active before it listens on a port that no health check tries.
 const START_SECONDS: u64 = 60;
 
 /// After how many seconds a unit that is still starting is a problem.
@@ -192,8 +192,8 @@ fn describe_endpoint_problem(
         let text = format!("is not checked at {address}: {}", own.reason);
         return Some((Severity::Unknown, text));
     }
-    let may_be_starting = copy.requirements.health_check.is_none()
-        && now.as_secs().abs_diff(copy.state.since) < START_SECONDS;
+    let may_be_starting =
+        probe.may_listen_late() && now.as_secs().abs_diff(copy.state.since) < START_SECONDS;
     if own.cause() == Cause::Refused && may_be_starting {
         let text = format!("does not listen at {address} yet");
         return Some((Severity::Pending, text));

@@ -86,6 +86,17 @@ pub enum HealthAction {
 }
 
 impl HealthCheck {
+    /// The default of `HealthCheckStartSec=`.
+    pub const DEFAULT_START_PERIOD: Duration = Duration::from_secs(90);
+
+    /// Whether a success shows that a program listens on this port.
+    pub fn tries_port(&self, port: u16) -> bool {
+        match &self.probe {
+            Probe::Http { address, .. } | Probe::Tcp(address) => address.port == port,
+            Probe::Command(_) => false,
+        }
+    }
+
     /// Returns the check of a copy whose machine has chosen these ports.
     #[must_use]
     pub fn with_ports(&self, chosen: &AutoPorts) -> HealthCheck {

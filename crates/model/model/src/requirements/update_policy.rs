@@ -14,6 +14,9 @@ use crate::kind::is_job;
 /// The default of `UpdateTimeoutSec=` for a unit that has no time limits of its own.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+/// The least time that a site gets to accept requests.
+const LISTEN_TIME: Duration = Duration::from_secs(300);
+
 /// The options of a unit file that concern rollouts.
 ///
 /// They are no [`Requirements`]: the scheduler does not depend on them.
@@ -34,6 +37,23 @@ impl UpdatePolicy {
         Section { file, unit }
             .values(super::options::LOGS_IN_TO)
             .collect()
+    }
+
+    /// How long a running site may take to accept requests, if no health check tries its port: five
+    /// minutes, or the longest time that the unit's own options allow.
+    pub fn time_to_listen(unit: &UnitName, file: &UnitFile) -> Duration {
+        let check = Requirements::from_unit_file(unit, file).health_check;
+        let unit = Some(unit);
+        let section = Section { file, unit };
+        let allowed = [
+            check.map(|check| check.start_period),
+            section.get(typed::UPDATE_SETTLE),
+            section.get(typed::UPDATE_TIMEOUT),
+        ];
+        allowed
+            .into_iter()
+            .flatten()
+            .fold(LISTEN_TIME, Duration::max)
     }
 
     /// Reads the options, and ignores invalid values.

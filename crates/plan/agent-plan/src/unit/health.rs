@@ -79,6 +79,8 @@ struct Run {
     ready_by: Duration,
     /// The failed checks in a row.
     failures: u32,
+    /// Whether a check of the run has passed, or may have passed under an earlier agent.
+    has_passed: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -212,6 +214,7 @@ impl HealthState {
                 active_since: seen.since,
                 ready_by: now.monotonic + check.start_period,
                 failures: 0,
+                has_passed: false,
             });
         }
         if let Some(noted) = inherited {
@@ -225,6 +228,9 @@ impl HealthState {
         let latest = noted.since.saturating_add(TIME_TOLERANCE);
         let is_same_run = began.is_some_and(|began| began.as_secs() <= latest);
         if is_same_run {
+            if let Some(run) = &mut self.run {
+                run.has_passed = noted.status != HealthStatus::Starting;
+            }
             self.health.restarts = noted.restarts;
             self.set_status(noted.status, check, now);
             (self.health, self.is_unnoted) = (noted, false);
@@ -270,6 +276,8 @@ impl HealthState {
             }
         }
         let previous = self.health.status;
+        run.has_passed |= result.is_ok();
+        let is_unproved = !run.has_passed;
         let has_time_left = previous == HealthStatus::Starting && now.monotonic < run.ready_by;
         let status = match result {
             Ok(()) => HealthStatus::Ready,
@@ -283,7 +291,14 @@ impl HealthState {
             || self.health.output.is_empty()
             || now.monotonic >= self.output_since + OUTPUT_INTERVAL;
         let output = result.err().filter(|_| status != HealthStatus::Ready);
-        let output = output.unwrap_or_default();
+        let mut output = output.unwrap_or_default();
+        // name the limit if the unit file does not
+        let is_late = status == HealthStatus::Unhealthy && is_unproved;
+        if is_late && check.start_period == HealthCheck::DEFAULT_START_PERIOD {
+            let seconds = check.start_period.as_secs();
+            output +=
+                &format!("; no success within {seconds}s of the start (HealthCheckStartSec=)");
+        }
         if is_output_due && output != self.health.output {
             (self.health.output, self.output_since) = (output, now.monotonic);
         }

@@ -27,9 +27,6 @@ const ABSENCE_LIMIT: Duration = Duration::from_secs(10);
 /// How long to wait for the first result of the fronts, and for the next after a failure.
 const REACH_LIMIT: Duration = Duration::from_secs(10);
 
-/// How long a site without a health check may take to accept requests.
-const LISTEN_LIMIT: Duration = Duration::from_secs(300);
-
 impl Observer<'_> {
     /// Judges a target that got the version `target.current`, or an order.
     pub(crate) fn judge_target(
@@ -48,8 +45,13 @@ impl Observer<'_> {
                 None | Some(Reach::Reached) => {}
                 Some(Reach::Pending) => settle_time = settle_time.max(REACH_LIMIT),
                 Some(Reach::MayBeStarting(reason)) => {
-                    (condition, failure_limit) =
-                        (Condition::Failing(machine, reason), LISTEN_LIMIT);
+                    condition = Condition::Failing(machine, reason);
+                    failure_limit = cluster
+                        .files
+                        .get(&target.current)
+                        .map_or(REACH_LIMIT, |it| {
+                            UpdatePolicy::time_to_listen(&id.unit, &it.file)
+                        });
                 }
                 Some(Reach::Unreached(reason)) => {
                     (condition, failure_limit) = (Condition::Failing(machine, reason), REACH_LIMIT);

@@ -35,16 +35,20 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(2);
 /// other machines.
 pub(crate) async fn check(site: &SiteCheck) -> Condition {
     let answers = match &site.request {
-        Some(request) => responds(site.address, request).await.unwrap_or(false),
-        None if ports::is_own(site.address) => {
-            !ignores_visitors(site.address.port()).await.unwrap_or(false)
-        }
-        None => true,
+        Some(request) => Ok(responds(site.address, request).await.unwrap_or(false)),
+        None if ports::is_own(site.address) => ignores_visitors(site.address.port())
+            .await
+            .map(|ignores| !ignores),
+        None => Ok(true),
     };
-    if answers {
-        Condition::passed()
-    } else {
-        Condition::caused_by(Cause::Unanswered)
+    condition(answers)
+}
+
+fn condition(answers: io::Result<bool>) -> Condition {
+    match answers {
+        Ok(true) => Condition::passed(),
+        Ok(false) => Condition::caused_by(Cause::Unanswered),
+        Err(error) => Condition::unknown(format!("cannot list its connections: {error}")),
     }
 }
 
@@ -162,6 +166,12 @@ mod tests {
             assert_eq!(tokio::try_join!(check, serve)?.0, counts);
         }
         Ok(())
+    }
+
+    #[test]
+    fn a_failure_of_ss_neither_passes_nor_fails_the_check() {
+        let found = condition(Err(io::ErrorKind::NotFound.into()));
+        assert!(!found.is_true() && !found.is_false(), "{found:?}");
     }
 
     #[test]

@@ -208,7 +208,7 @@ pub(crate) fn refusal(
         (
             file.values(SECTION, "Domain")
                 .any(|domain| !domain.is_empty())
-                && !tells_readiness(file),
+                && !has_readiness_option(file),
             "the second copy would get requests before it listens; add HealthCheck=",
         ),
     ];
@@ -246,13 +246,57 @@ fn has_common_volume(unit: &UnitName, file: &UnitFile, own: &Requirements) -> bo
         && stand_in.is_some_and(|other| other.volume_names() == own.volume_names())
 }
 
+/// Whether the second copy of a site gets requests as soon as its process exists.
+pub fn serves_too_early(file: &UnitFile, requirements: &Requirements) -> bool {
+    requirements.update_order.has_stand_in()
+        && !requirements.domains.is_empty()
+        && !tells_readiness(file)
+}
+
+/// Whether the unit has an option about readiness. One that is switched off counts, because earlier
+/// releases have accepted it: [`serves_too_early`] is the reason for a warning then.
+fn has_readiness_option(file: &UnitFile) -> bool {
+    let names = ["HealthCheck", "HealthCmd", "Notify", "ExecStartPost"];
+    tells_readiness(file)
+        || file
+            .read_options()
+            .iter()
+            .any(|it| names.contains(&it.name.as_str()))
+}
+
 /// Whether the unit has a way to say when it is ready, so that it does not count as ready as soon
 /// as its process exists.
 fn tells_readiness(file: &UnitFile) -> bool {
-    file.read_options()
-        .iter()
-        .any(|option| match option.name.as_str() {
-            "Type" => option.value.starts_with("notify") || option.value == "forking",
-            name => ["HealthCheck", "HealthCmd", "Notify", "ExecStartPost"].contains(&name),
-        })
+    let last = |name: &str| {
+        let option = file.read_options().iter().rfind(|it| it.name == name);
+        option.map_or("", |option| option.value.as_str())
+    };
+    let is_on = |name| !["", "none", "no", "false", "off", "0"].contains(&last(name));
+    last("Type").starts_with("notify")
+        || last("Type") == "forking"
+        || (is_on("HealthCmd") && last("HealthInterval") != "disable")
+        || ["HealthCheck", "Notify", "ExecStartPost"]
+            .into_iter()
+            .any(is_on)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_option_that_is_switched_off_tells_no_readiness() -> Result<(), unitfile::ParseError> {
+        for (options, tells) in [
+            ("HealthCmd=true", true),
+            ("Notify=healthy", true),
+            ("HealthCmd=none", false),
+            ("HealthCmd=true\nHealthCmd=", false),
+            ("HealthCmd=true\nHealthInterval=disable", false),
+            ("Notify=false", false),
+        ] {
+            let file = UnitFile::parse(format!("[Container]\n{options}").as_bytes())?;
+            assert_eq!(tells_readiness(&file), tells, "{options}");
+        }
+        Ok(())
+    }
 }

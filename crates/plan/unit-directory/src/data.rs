@@ -130,6 +130,12 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
             warnings.extend(left_behind_by_move(name, &service, &requirements, &managed));
         }
         warnings.extend(overruled_options(&service, &unit.file, &requirements));
+        if model::stand_in::serves_too_early(&unit.file, &requirements) {
+            warnings.insert(WarningKind::UnitFile.says(format!(
+                "{service}: its readiness check is switched off, so an update sends requests to the \
+                 second copy before it listens; add HealthCheck="
+            )));
+        }
         warnings.extend(shorter_lifetime(&requirements, cluster));
         warnings.extend(written_files(&unit.file).map(|path| {
             WarningKind::TemporaryData.says(format!(

@@ -4,6 +4,7 @@ mod harm;
 mod procfile;
 mod releases;
 mod routing;
+mod visitors;
 
 use std::net::IpAddr;
 use std::process::Command;

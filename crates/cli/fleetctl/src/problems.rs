@@ -95,8 +95,10 @@ pub(crate) async fn warn_of_endpoints(client: &Client, is_listed: impl Fn(&Strin
 pub(crate) async fn warn_of_sites(client: &Client, is_listed: impl Fn(&String) -> bool) {
     let mut problems = find(client, &[], None, None).await;
     problems.retain(|problem| match problem.kind {
-        ProblemKind::Front => problem.is_fault(),
-        ProblemKind::Endpoint => problem.is_fault() && problem.units.iter().any(&is_listed),
+        ProblemKind::Front if problem.units.is_empty() => problem.is_fault(),
+        ProblemKind::Front | ProblemKind::Endpoint => {
+            problem.is_fault() && problem.units.iter().any(&is_listed)
+        }
         _ => false,
     });
     output::eprint(&lines(&problems));

@@ -13,7 +13,6 @@ mod listener;
 mod names;
 mod network;
 mod sock_diag;
-mod unverified;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};

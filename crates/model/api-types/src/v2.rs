@@ -35,6 +35,7 @@ mod run;
 mod simulation;
 mod sticky;
 mod timers;
+mod traffic;
 mod undo;
 mod unit;
 mod usage;
@@ -87,6 +88,7 @@ pub use run::UnitRun;
 pub use simulation::{PlannedMove, Rebalance, RetainedUnit, Simulation, SimulationRequest};
 pub use sticky::StickyUnit;
 pub use timers::{Timer, Timers};
+pub use traffic::{RequestCounts, Traffic, Visit};
 pub use undo::{UndoneUnit, UnitUndo, UnitUndoRequest};
 pub use unit::{
     FailedAttempt, MachineUnitState, MoveRequest, Orphan, PutResult, PutResults, PutUnits,

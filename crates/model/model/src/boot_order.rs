@@ -23,12 +23,7 @@ pub struct Transition<'a> {
 
 /// Returns the units that an option such as `After=` names. As in systemd, a template stands for its
 /// instance with the name of `unit`: in `app@1.service`, `db@.service` means `db@1.service`.
-pub(crate) fn named_units(
-    unit: &UnitName,
-    file: &UnitFile,
-    section: &str,
-    option: &str,
-) -> Vec<UnitName> {
+pub fn named_units(unit: &UnitName, file: &UnitFile, section: &str, option: &str) -> Vec<UnitName> {
     let instance = if unit.template().is_some() {
         "@%i."
     } else {

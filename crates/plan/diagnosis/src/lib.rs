@@ -9,7 +9,8 @@
 //! | `probes` | Which ports are tried, and from where? |
 //! | `machines` | Do the store and Flotilla's own services work on each machine? |
 //! | `units` | Has each unit what it needs, and does it answer? |
-//! | `sites` | Do visitors reach each front, and has each domain instances on several machines? |
+//! | `sites` | Do visitors reach each front, and does each domain work, on several machines? |
+//! | `dependencies` | Does a unit lack one that it starts after? |
 //! | `backends` | Does the front reach an instance? Updates depend on that. |
 //! | `open_ports` | Does a unit listen in public without having said so? |
 //! | `lost_writes` | Has a failover lost writes, or a unit left them behind? |
@@ -21,6 +22,7 @@
 
 pub mod alarms;
 mod backends;
+mod dependencies;
 mod failover;
 mod lists;
 mod lost_writes;
@@ -73,6 +75,7 @@ pub fn problems(
     problems.extend(volumes::outside_links(cluster));
     problems.extend(open_ports::problems(cluster));
     problems.extend(units::down_units(cluster));
+    problems.extend(dependencies::stopped(cluster));
     problems.extend(units::slow_starts(cluster, now));
     problems.extend(
         probes

@@ -1,4 +1,5 @@
-//! Whether visitors reach each front, and whether each domain has instances on several machines.
+//! Whether visitors reach each front, and whether each domain works and has instances on several
+//! machines.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use model::{Cluster, DesiredState, Readiness, Unit};
 use unitfile::UnitName;
 
 use crate::probes::{FrontProbe, Probes};
-use crate::{listed, machine};
+use crate::{dependencies, listed, machine};
 
 /// For how many seconds a front may refuse connections, as it does while Caddy restarts.
 const RESTART_SECONDS: u64 = 10;
@@ -35,7 +36,10 @@ pub(crate) fn problems(cluster: &Cluster, probes: &Probes<'_>, now: Duration) ->
         let launched = Vec::from_iter(units.filter(|unit| unit.desired == DesiredState::Launched));
         if names.is_disjoint(&serving) {
             problems.extend(without_instance(cluster, &domain, &launched));
-        } else if probes.has_several_machines() {
+            continue;
+        }
+        problems.extend(server_errors(cluster, &domain, &launched));
+        if probes.has_several_machines() {
             problems.extend(on_one_machine(cluster, &domain, &launched));
         }
     }
@@ -99,6 +103,38 @@ fn without_instance(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> O
     Some(
         ProblemKind::Endpoint
             .fault(message)
+            .affecting(names(launched)),
+    )
+}
+
+/// Reports a domain for which a front has counted mostly server errors. Any client can cause those, so
+/// a fault needs other evidence: the front's own request fails, or a unit lacks a service.
+fn server_errors(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
+    let subject = Subject::Domain(Box::new(domain.clone()));
+    let results = cluster
+        .machines
+        .keys()
+        .filter_map(|id| cluster.condition(id, &subject));
+    let found = results.min_by_key(|found| !found.is_false())?;
+    let cause = dependencies::likely_cause(cluster, launched);
+    let severity = if found.is_false() || cause.is_some() {
+        Severity::Fault
+    } else {
+        Severity::Unknown
+    };
+    let evidence = if found.is_false() {
+        format!("visitors get {}", found.reason)
+    } else {
+        "only some paths fail".to_owned()
+    };
+    let journal = format!("see \"fleetctl journal {}\"", launched.first()?.name);
+    let message = format!(
+        "{domain} mostly answers with server errors: {evidence}; {}.",
+        cause.unwrap_or(journal)
+    );
+    Some(
+        ProblemKind::Front
+            .with(severity, message)
             .affecting(names(launched)),
     )
 }

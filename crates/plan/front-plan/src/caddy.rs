@@ -106,7 +106,7 @@ pub fn configuration(sites: &Sites, parts: &[(&str, Part)], edition: Edition) ->
     let [http, https] = sites.settings.ports();
     json!({
         "admin": {"listen": ADMIN, "config": {"persist": false}},
-        "logging": reporting::logging(),
+        "logging": reporting::logging(sites),
         "apps": {
             "http": {
                 "http_port": http,

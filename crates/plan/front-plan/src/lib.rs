@@ -11,6 +11,9 @@
 //! | `directives` | what becomes of an administrator's directives |
 //! | `connections` | which connections to former instances are closed |
 //! | `orders` | when a certificate is due, within the limits of Let's Encrypt |
+//! | `request_log` | the lines from which the requests are counted |
+//! | `traffic` | the counts of each domain |
+//! | `server_errors` | whether a domain fails its visitors |
 //! | `status` | what operators see |
 
 pub mod caddy;
@@ -20,10 +23,13 @@ pub mod directives;
 mod instance;
 mod orders;
 mod records;
+pub mod request_log;
 pub mod routes;
+pub mod server_errors;
 mod sites;
 mod status;
 pub mod table;
+pub mod traffic;
 
 pub use certificate::Certificate;
 pub use orders::{Advice, Cause, Failure, Orders, Task};

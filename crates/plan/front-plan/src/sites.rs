@@ -93,6 +93,34 @@ impl Sites {
         }
     }
 
+    /// The domains that are served. A host name with only directives counts as one.
+    pub fn domains(&self) -> Vec<Domain> {
+        let mut domains = Vec::new();
+        for (host, site) in &self.hosts {
+            if site.paths.is_empty() {
+                domains.extend(Domain::parse(host));
+            }
+            domains.extend(site.paths.iter().filter_map(|path| {
+                let scheme = if path.is_secure { "https" } else { "http" };
+                Domain::parse(&format!("{scheme}://{host}{}", path.prefix))
+            }));
+        }
+        domains
+    }
+
+    /// The port at which a `GET` request shows whether a domain works. There is none for gRPC, and
+    /// before the domain has its certificate.
+    pub fn port_to_visit(&self, domain: &Domain) -> Option<u16> {
+        let (site, name) = (self.hosts.get(domain.host())?, domain.dns_name());
+        let path = site.paths.iter().find(|path| path.dns_name == name)?;
+        let [http, https] = self.settings.ports();
+        match path.is_secure {
+            _ if path.routing.is_grpc => None,
+            true => site.certificate.as_ref().map(|_| https),
+            false => Some(http),
+        }
+    }
+
     pub(crate) fn paths(&self) -> impl Iterator<Item = &SitePath> {
         self.hosts.values().flat_map(|site| &site.paths)
     }
@@ -144,6 +172,12 @@ impl Front {
             settings,
             hosts,
         }
+    }
+
+    /// Whether a domain has an instance that takes requests.
+    pub fn has_instance(&self, domain: &Domain) -> bool {
+        let name = domain.dns_name();
+        self.instances.iter().any(|it| it.domain == name)
     }
 
     /// A digest of all that Caddy's configuration depends on.

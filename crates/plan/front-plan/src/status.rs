@@ -23,6 +23,7 @@ impl Front {
             settings: self.settings.clone(),
             machines: self.machine_statuses(cluster),
             domains: self.domain_statuses(cluster, now),
+            ..FrontStatus::default()
         }
     }
 
@@ -77,6 +78,7 @@ impl Front {
             problem: self
                 .problem(domain.host(), due(domain), now)
                 .unwrap_or_default(),
+            ..DomainStatus::default()
         });
         domains.collect()
     }

@@ -102,6 +102,8 @@ pub struct Api {
     pub(super) inspector: Option<Arc<machine_checks::Inspector>>,
     /// The instances of domains on this machine.
     pub(super) site_instances: Option<Arc<dyn front::ThisMachine>>,
+    /// What the visitors of this machine's front get.
+    pub(super) front_monitor: front::Monitor,
     /// Which units of the cluster this machine has and had.
     pub(super) unit_history: UnitHistory,
     /// What is wrong with an external etcd.
@@ -147,6 +149,7 @@ impl Api {
             volumes: None,
             inspector: None,
             site_instances: None,
+            front_monitor: front::Monitor::default(),
             unit_history: UnitHistory::default(),
             etcd_problems: watch::Sender::default().subscribe(),
             request_metrics: Arc::default(),
@@ -206,6 +209,12 @@ impl Api {
     /// Sets what runs the commands of `fleetctl exec`.
     pub fn with_executor(mut self, executor: Arc<dyn Executor>) -> Self {
         self.executor = Some(executor);
+        self
+    }
+
+    /// Sets what counts the requests of this machine's front.
+    pub fn with_front_monitor(mut self, monitor: front::Monitor) -> Self {
+        self.front_monitor = monitor;
         self
     }
 

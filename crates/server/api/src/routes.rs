@@ -314,10 +314,14 @@ fn v2() -> Vec<Route> {
         PUT "/cluster/network" Admin => cluster::network::put as enable_network;
         /// disables the network
         DELETE "/cluster/network" Admin => cluster::network::delete as disable_network;
-        /// the domains with their units and certificates, and the machines and settings of the front
+        /// the domains with their units and certificates, and the machines and settings of the front; `traffic=1` adds the counts of requests, and `set=NAME&visit=1` what a visitor gets
         GET "/domains" Viewer Filtered => cluster::front::get as list_domains;
         /// the instances of domains that run on this machine, for fronts without a leader
         GET "/cluster/site-instances" Admin => cluster::front::instances as list_site_instances;
+        /// the requests that this machine's front has counted
+        GET "/cluster/traffic" Admin => cluster::traffic::own as get_own_traffic;
+        /// has this machine's front request the URLs of domains
+        POST "/cluster/visits" Admin => cluster::traffic::visit as visit_domains;
         /// enables, changes or disables the front
         PUT "/cluster/front" Admin => cluster::front::put as set_front;
         /// changes the directives, the certificate, the access log or the error page of a host name; its directives

@@ -256,10 +256,12 @@ impl Daemon {
             network: network_files,
             names: daemon.names.clone(),
         });
+        let front_monitor = front::Monitor::default();
         let api = daemon
             .api(&config, tools, cluster.as_ref())
             .with_contents(contents.clone())
             .with_site_instances(sites.clone())
+            .with_front_monitor(front_monitor.clone())
             .with_fence_agent(fence_agent)
             .with_etcd_problems(daemon.etcd_problems.subscribe());
         daemon.serve_api(&api, listeners, cluster.as_ref());
@@ -274,7 +276,7 @@ impl Daemon {
         }
         let network = daemon.start_network(network_files, handle.clone());
         if let Some(cluster) = handle.as_ref().filter(|_| network_files.is_some()) {
-            daemon.start_front(cluster.clone(), sites);
+            daemon.start_front(cluster.clone(), sites, front_monitor);
         }
         if network_files.is_some() {
             daemon.start_connections(receipts, network.clone());

@@ -24,6 +24,9 @@ const NEXT_CONFIGURATION: &str = "/run/fleet/front-next.json";
 /// With this configuration, release 1.4.0 has started Caddy at each boot.
 const FORMER_CONFIGURATION: &str = "/var/lib/fleet/front.json";
 
+/// The directory of the running Caddy. systemd removes it when the service ends.
+pub(crate) const HOME: &str = "/run/fleet-front";
+
 /// The stamp of the program that was started, and its port for HTTP.
 const STARTED: &str = "/run/fleet/front-started.json";
 
@@ -253,8 +256,8 @@ pub fn definitions() -> Vec<Definition> {
     Vec::from_iter(program.map(|program| definition(&program.path)))
 }
 
-/// Returns the unit file of the front. `GOGC=200` halves the work of Go's garbage collector, at the
-/// cost of 50% more memory.
+/// Returns the unit file of the front. With `GOGC=400`, Go's garbage collector has a quarter of its
+/// usual work, which pays for the counting of requests. A busy Caddy needs about 20 MiB more.
 fn definition(caddy: &str) -> Definition {
     let guard = FRONT_GUARD.name;
     let text = format!(
@@ -264,7 +267,7 @@ fn definition(caddy: &str) -> Definition {
          [Service]\nType=notify\nExecStart={caddy} run --config -\nStandardInput=file:{CONFIGURATION}\n\
          StandardOutput=journal\nRestart=always\nRestartSec=2\nTimeoutStopSec=10\nLimitNOFILE=524288\n\
          DynamicUser=yes\nAmbientCapabilities=CAP_NET_BIND_SERVICE\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE\n\
-         RuntimeDirectory=fleet-front\nRuntimeDirectoryMode=0700\nEnvironment=HOME=/run/fleet-front GOGC=200\n"
+         RuntimeDirectory=fleet-front\nRuntimeDirectoryMode=0700\nEnvironment=HOME={HOME} GOGC=400\n"
     );
     Definition {
         service: FRONT,

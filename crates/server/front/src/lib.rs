@@ -13,6 +13,9 @@
 //! | `router` | renews the routes, from the records or from the answers of machines |
 //! | `keeper` | renews them while fleetd is down or hangs |
 //! | `server` | gives this machine's Caddy the sites that it accepts, and reports |
+//! | `monitor` | counts the requests of each domain, and publishes which domains fail |
+//! | `tail` | reads the new lines of Caddy's log of requests |
+//! | `visit` | requests a domain as a visitor would |
 //! | `guard` | the service that stops Caddy when the routes expire |
 //! | `departure` | closes the front when the machine leaves |
 //! | `caddy` | drives the program and its service |
@@ -26,9 +29,12 @@ pub mod guard;
 mod issuer;
 mod keeper;
 mod keys;
+mod monitor;
 mod router;
 mod server;
 mod source;
+mod tail;
+mod visit;
 
 use std::convert::Infallible;
 use std::io;
@@ -49,6 +55,7 @@ pub use follow::Follower;
 pub use front_plan::routes::{Answer, Instance};
 pub use keeper::RouteKeeper;
 pub use keys::{check_certificate, new_account};
+pub use monitor::Monitor;
 pub use router::{ANSWER_PATH, written_routes};
 
 /// Without a confirmation for this long, the records are out of reach.
@@ -80,6 +87,7 @@ pub async fn run(
     registry: Registry,
     local: Arc<dyn ThisMachine>,
     names: Option<NameFiles>,
+    monitor: Monitor,
 ) -> Result<(), Infallible> {
     let (machine, vault) = (cluster.machine.clone(), Vault(cluster.records.clone()));
     let follower = Follower::new(machine.clone(), registry.clone(), vault.clone());
@@ -91,6 +99,7 @@ pub async fn run(
         () = follower.run() => Ok(()),
         () = Box::pin(router.run(view.subscribe(), confirmed.subscribe(), &duty)) => Ok(()),
         () = Box::pin(server::run(&machine, &vault, registry.own_conditions(), names.as_ref(), duty.subscribe())) => Ok(()),
+        () = Box::pin(monitor.run(registry.own_conditions(), duty.subscribe())) => Ok(()),
         () = Box::pin(issuer::run(&vault, view.subscribe())) => Ok(()),
         () = Box::pin(issuer::replace_keys(&vault, &cluster, view.subscribe())) => Ok(()),
     }

@@ -268,13 +268,18 @@ async fn send(
             return Err(error);
         }
     }
+    let visits = if has_domains && !options.blocking.no_block {
+        Some(crate::domains::visit(client, set).await)
+    } else {
+        None
+    };
     let applied = submission.apply(set, &options.blocking).await;
     if options.output == OutputFormat::Json {
         *reported = submission.into_outcome().await;
     }
     let succeeded = applied?;
     if succeeded && !options.blocking.no_block {
-        crate::domains::announce(client, set, has_domains).await;
+        crate::domains::announce(client, set, visits.as_ref()).await;
     }
     Ok(exit_code(succeeded))
 }

@@ -90,6 +90,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
+    text += &requested_stop(status);
     text += &health(status, full);
     let has_failed_after_restarts = |state: &MachineUnitState| {
         state.active_state() == model::ActiveState::Failed && state.restarts > 0
@@ -185,6 +186,18 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
     };
     format!(
         "{name} is scheduled on {machine}: {state}. It stays there as long as the machine is eligible."
+    )
+}
+
+/// Explains why a service does not run although it has a machine. Empty if it is to run, or is a job.
+fn requested_stop(status: &UnitStatus) -> String {
+    let is_up = status.states.iter().any(|it| it.active_state().is_up());
+    if status.desired_state != DesiredState::Loaded || status.job || is_up {
+        return String::new();
+    }
+    format!(
+        "It was stopped on request, or only loaded; \"fleetctl start {}\" starts it.\n",
+        status.name
     )
 }
 

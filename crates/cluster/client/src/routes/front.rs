@@ -1,15 +1,37 @@
 //! Requests about the front.
 
+use std::time::Duration;
+
 use api_types::v2::{FrontSettings, FrontStatus, SiteChange};
 use model::protocol::VAULT;
 
 use crate::client::percent_encode;
 use crate::{Client, Request};
 
+/// How long the server waits for the sites that it visits.
+const VISIT_TIME: Duration = Duration::from_secs(8);
+
 impl Client {
     /// Describes the front and its domains.
     pub fn front(&self) -> Request<FrontStatus> {
         self.get("/domains").since(VAULT)
+    }
+
+    /// As [`front`](Self::front), with the counts of requests, and the history of the domains with these
+    /// URLs. A server before 1.7.0 adds nothing.
+    pub fn front_with_traffic(&self, with_history: &[&str]) -> Request<FrontStatus> {
+        self.front()
+            .flag("traffic", true)
+            .query("history", with_history)
+    }
+
+    /// Returns the domains of a set, each with what a visitor gets now. A server before 1.7.0 returns all
+    /// domains, and visits none.
+    pub fn visit_domains(&self, set: &str) -> Request<FrontStatus> {
+        self.front()
+            .query("set", [set])
+            .flag("visit", true)
+            .taking(VISIT_TIME)
     }
 
     /// Replaces the settings of the front.

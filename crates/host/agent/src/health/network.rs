@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Empty};
@@ -11,7 +10,6 @@ use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use model::requirements::ProbeAddress;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
@@ -19,7 +17,6 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
 use super::Verdict;
-use super::unverified::Unverified;
 use crate::failure::with_causes;
 
 /// How much of a response is read. Servers log an error if a client leaves in the middle of one.
@@ -114,20 +111,12 @@ impl Connector {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = match self.tls.take() {
             Some(connector) => connector,
-            None => tls_connector().map_err(io::Error::other)?,
+            None => http_client::unverified_tls()
+                .map_err(io::Error::other)?
+                .into(),
         };
         self.tls.insert(connector).connect(name, stream).await
     }
-}
-
-fn tls_connector() -> Result<TlsConnector, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Unverified))
-        .with_no_client_auth();
-    Ok(Arc::new(config).into())
 }
 
 /// Resolves the address of a check. `localhost` needs no resolver, which would take a thread and

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use model::address::IpNetwork;
 use serde::{Deserialize, Serialize};
 
+use super::{Traffic, Visit};
+
 /// The settings of the front: the reverse proxy (Caddy) that serves the domains of units.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -49,6 +51,9 @@ pub struct FrontStatus {
     pub machines: Vec<FrontMachine>,
     /// The domains, by host name and path.
     pub domains: Vec<DomainStatus>,
+    /// Why the `traffic` of the domains lacks the requests of a machine, by machine ID.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub uncounted: BTreeMap<String, String>,
 }
 
 /// A machine of the front.
@@ -84,6 +89,12 @@ pub struct DomainStatus {
     pub next_order: Option<u64>,
     /// What is wrong with its certificate or its directives, such as the authority's last complaint.
     pub problem: String,
+    /// Its requests on all fronts. Only with `traffic=1`, and if a front has reported them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
+    /// What a visitor gets now. Only with `visit=1`, and if a front can make the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub visit: Option<Visit>,
 }
 
 /// Changes the front's custom settings for one host name. An omitted field keeps its setting, and

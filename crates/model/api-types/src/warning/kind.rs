@@ -96,6 +96,8 @@ kinds! {
     SeparatedUnits = "separated-units",
     /// two sets have the same container name, alias or volume
     SharedResource = "shared-resource",
+    /// a site that worked before a deployment answers with an error after it
+    SiteError = "site-error",
     /// a unit writes to a place that a restart or a later version deletes
     TemporaryData = "temporary-data",
     /// systemd has not checked the unit files

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use unitfile::UnitName;
 
 use super::SiteCheck;
+use crate::domain::Domain;
 use crate::requirements::PortRange;
 
 /// What a condition is about. Its text is a kind and a name, such as `user:postgres`.
@@ -44,6 +45,9 @@ pub enum Subject {
     Site(Box<SiteCheck>),
     /// The machine's front expects visitors at this port.
     FrontPort(u16),
+    /// The machine's front answers the visitors of this domain without server errors. Only a front that
+    /// has counted mostly errors publishes this: false if its own request fails too, otherwise unknown.
+    Domain(Box<Domain>),
     /// This port, to which a unit could move, is free, and no firewall blocks the machine's path to it.
     Path(SocketAddr),
     /// This unit listens on these ports, at an address that is not only for the cluster.
@@ -83,6 +87,7 @@ impl Subject {
             Subject::Endpoint(address) => address.to_string(),
             Subject::Site(site) => site.address.to_string(),
             Subject::FrontPort(port) => format!("port {port} of the front"),
+            Subject::Domain(domain) => domain.to_string(),
             Subject::Path(address) => format!("a free port {}", address.port()),
             Subject::Listener(unit, ports) | Subject::PrivateListener(unit, ports) => {
                 format!("port {ports} of {unit}")
@@ -167,6 +172,7 @@ impl Subject {
             ("endpoint", address) => Subject::Endpoint(address.parse().ok()?),
             ("site", site) => Subject::Site(Box::new(SiteCheck::parse(site)?)),
             ("front-port", port) => Subject::FrontPort(port.parse().ok()?),
+            ("domain", url) => Subject::Domain(Box::new(Domain::parse(url)?)),
             ("path", address) => Subject::Path(address.parse().ok()?),
             ("backup", unit) => Subject::Backup(unit.parse().ok()?),
             ("helper", name) => Subject::Helper(name.to_owned()),
@@ -201,6 +207,7 @@ impl fmt::Display for Subject {
             Subject::Endpoint(address) => write!(f, "endpoint:{address}"),
             Subject::Site(site) => write!(f, "site:{site}"),
             Subject::FrontPort(port) => write!(f, "front-port:{port}"),
+            Subject::Domain(domain) => write!(f, "domain:{domain}"),
             Subject::Path(address) => write!(f, "path:{address}"),
             Subject::Listener(unit, ports) => write!(f, "listener:{unit}:{ports}"),
             Subject::PrivateListener(unit, ports) => write!(f, "private-listener:{unit}:{ports}"),

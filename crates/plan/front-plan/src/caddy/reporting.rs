@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::Edition;
-use crate::Sites;
+use crate::{Sites, request_log};
 
 const DEFAULT_PAGE: &str = include_str!("unavailable.html");
+
+/// The logger of the requests that are counted, and stay out of the journal. No host has this name.
+const ONLY_COUNTED: &str = "_counted";
 
 /// The text by which the lines of a host name's access log differ from all other lines of Caddy. A
 /// visitor cannot forge it, because Caddy escapes the quotes in a request.
@@ -26,17 +29,16 @@ pub(super) fn access_logs(sites: &Sites, port: u16, edition: Edition) -> Value {
     if edition == Edition::Early && ![80, 443].contains(&port) {
         names.extend(logged.map(|(host, _)| (format!("{host}:{port}"), host)));
     }
-    if names.is_empty() {
-        return json!(sites.settings.access_log.then(|| json!({})));
-    }
-    json!({"logger_names": names, "skip_unmapped_hosts": !sites.settings.access_log})
+    let others = (!sites.settings.access_log).then_some(ONLY_COUNTED);
+    json!({"logger_names": names, "default_logger_name": others})
 }
 
 /// Caddy's `logging`.
-pub(super) fn logging() -> Value {
+pub(super) fn logging(sites: &Sites) -> Value {
     let (errors, proxies) = ("http.log.error", "http.handlers.reverse_proxy");
     json!({"logs": {
-        "default": {"exclude": [errors, proxies]},
+        "default": {"exclude": [errors, proxies, format!("http.log.access.{ONLY_COUNTED}")]},
+        "requests": request_log::configuration(sites),
         // Caddy logs an error that has got a page only at this level
         "errors": {"include": [errors], "level": "DEBUG"},
         // A request that waits for an instance logs four failed lookups a second. The visitors of

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::v2::UnitUsage;
+use api_types::v2::{RequestCounts, UnitUsage};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -35,6 +35,7 @@ pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiErro
         (api.write_component_metrics)(&page);
         api.request_metrics.write(&page);
         write_usage(&page, &usage.unwrap_or_default());
+        write_front(&page, &api.front_monitor.totals());
         if let Some(contents) = &api.contents {
             write_contents(&page, contents.usage());
         }
@@ -65,6 +66,30 @@ fn write_usage(page: &Page, units: &[UnitUsage]) {
         units
             .iter()
             .map(|usage| ([&usage.unit], usage.cpu_microseconds as f64 / 1e6)),
+    );
+}
+
+fn write_front(page: &Page, domains: &[(String, RequestCounts)]) {
+    let write = |name, help, count: fn(&RequestCounts) -> u64| {
+        let rows = domains
+            .iter()
+            .map(|(url, counts)| ([url], count(counts) as f64));
+        page.counters(name, help, &["domain"], rows);
+    };
+    write(
+        "fleet_front_requests_total",
+        "Requests that this machine's front has answered",
+        |it| it.requests,
+    );
+    write(
+        "fleet_front_server_errors_total",
+        "Requests that got a status of 500 or more",
+        |it| it.server_errors,
+    );
+    write(
+        "fleet_front_slow_requests_total",
+        "Requests that took more than a second",
+        |it| it.slow,
     );
 }
 

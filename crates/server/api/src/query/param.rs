@@ -53,6 +53,8 @@ parameters! {
     Format "format" one_of(&["prometheus"]);
     /// The number of a deployment
     From "from" number();
+    /// Add the last four hours to the `traffic` of the domains with these URLs
+    History "history" texts();
     /// Only events of these kinds
     Kind "kind" texts();
     /// At most this many
@@ -91,8 +93,12 @@ parameters! {
     To "to" number();
     /// Names, patterns or templates
     Unit "unit" texts();
+    /// Add the requests that the fronts have counted
+    Traffic "traffic" flag();
     /// The name of a unit
     UnitName "unitName" text();
     /// Add the last four hours, or leave most units out
     View "view" one_of(&["history", "summary"]);
+    /// Request the URL of each domain of the `set` now
+    Visit "visit" flag();
 }

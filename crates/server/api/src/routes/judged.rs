@@ -9,7 +9,7 @@ use crate::judge::Judge;
 /// Routes that only answer a question, although their method is `POST`.
 const QUESTIONS: &str = "check_conditions check_paths check_quadlets check_units connect_for_check download \
     get_member_report inspect_backup list_image_volumes listen_for_check read_journal simulate test_alarms \
-    test_fence watch_units";
+    test_fence visit_domains watch_units";
 
 /// Routes that change no unit, volume or machine, each with the reason.
 const WITHOUT_EFFECTS: [(&str, &str); 9] = [

@@ -16,6 +16,7 @@ pub(crate) mod reports;
 pub(crate) mod status;
 pub(crate) mod store;
 pub(crate) mod tokens;
+pub(crate) mod traffic;
 pub(crate) mod users;
 
 use std::time::Duration;

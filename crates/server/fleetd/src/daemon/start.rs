@@ -194,7 +194,12 @@ impl Daemon {
             .spawn_supervised("membership", move || keeper.clone().run());
     }
 
-    pub(super) fn start_front(&self, cluster: ClusterHandle, local: Arc<dyn front::ThisMachine>) {
+    pub(super) fn start_front(
+        &self,
+        cluster: ClusterHandle,
+        local: Arc<dyn front::ThisMachine>,
+        monitor: front::Monitor,
+    ) {
         let (registry, names) = (self.registry.clone(), self.names.clone());
         let run = move || {
             front::run(
@@ -202,6 +207,7 @@ impl Daemon {
                 registry.clone(),
                 local.clone(),
                 names.clone(),
+                monitor.clone(),
             )
         };
         self.components.membership.spawn_supervised("front", run);

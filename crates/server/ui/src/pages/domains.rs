@@ -1,5 +1,7 @@
 //! `/domains`: the URLs that the front serves, with their units and certificates.
 
+mod traffic;
+
 use api_types::v2::{DomainStatus, FrontMachine};
 use axum::Extension;
 use axum::extract::Query;
@@ -11,6 +13,8 @@ use crate::machine_index::MachineIndex;
 use crate::page::{Page, Section};
 use crate::widgets::{Health, table};
 use crate::{Visit, paging};
+
+pub(super) use traffic::graphs;
 
 const PAGE_SIZE: usize = 100;
 
@@ -27,6 +31,7 @@ pub(crate) async fn get(
         .domains
         .sort_by_key(|domain| domain.problem.is_empty() && has_ready_unit(domain));
     let (shown, pages) = paging::page(&front.domains, PAGE_SIZE, parameters.page, "/domains");
+    let traffic = graphs(&visit.client, shown, visit.now).await;
     let servers = front.machines.iter().map(|machine| {
         [
             machines.link(&machine.machine_id),
@@ -38,6 +43,7 @@ pub(crate) async fn get(
     let body = html! {
         div.title { h1 { "Domains" } p.muted { "The URLs of units, and their certificates" } }
         section #domains { (list(shown, visit.now)) (pages) }
+        (traffic)
         section #front { h2 { "Served by" } (table(["Machine", "Address", "State"], servers, no_server)) }
     };
     Ok(Page::new(Section::Domains, "Domains", body))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api_types::v2::{FrontSettings, FrontStatus, SiteChange};
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use front_plan::{Front, Key, KeyReplacement, Orders, OwnSite, PREFIX, Records, SiteOptions};
 use model::domain::Domain;
 use model::limits::SITE;
@@ -12,7 +12,9 @@ use model::protocol::SITE_OPTIONS;
 use model::protocol::{FRONT_PORTS, VAULT};
 use model::requirements::Expression;
 
+use super::traffic;
 use crate::error::ApiError;
+use crate::query::{Query, param};
 use crate::reach::Reach;
 use crate::request::JsonBody;
 use crate::response::{Json, NoContent, Opaque};
@@ -22,8 +24,27 @@ use crate::{Api, clock};
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
     reach: Reach,
+    query: Query<(param::Set, param::Traffic, param::History, param::Visit)>,
+    uri: Uri,
 ) -> Result<Json<FrontStatus>, ApiError> {
-    Ok(Json::of(&status(&api, records(&api).await?, &reach).await?))
+    let mut front = status(&api, records(&api).await?, &reach).await?;
+    let set = query.first(param::Set);
+    front
+        .domains
+        .retain(|domain| set.is_none_or(|set| domain.set == set));
+    if query.is_on(param::Traffic) {
+        let with_history = Vec::from_iter(query.all(param::History).map(str::to_owned));
+        traffic::add_counts(&api, &mut front, &with_history, &uri).await?;
+    }
+    if query.is_on(param::Visit) {
+        if set.is_none() {
+            return Err(ApiError::bad_request(
+                "visit=1 needs the name of a set in set=",
+            ));
+        }
+        traffic::add_visits(&api, &mut front).await;
+    }
+    Ok(Json::of(&front))
 }
 
 /// `GET /fleet/v2/cluster/site-instances`

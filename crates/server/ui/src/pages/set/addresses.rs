@@ -68,6 +68,7 @@ async fn domains(client: &Client, units: &[&UnitStatus]) -> Markup {
     let names = BTreeSet::from_iter(units.iter().map(|it| &it.name));
     domains.retain(|it| it.units.keys().any(|unit| names.contains(unit)));
     let now = os::time::unix_time().as_secs();
+    let traffic = crate::pages::domains::graphs(client, &domains, now).await;
     html! {
         @if !domains.is_empty() {
             section #domains {
@@ -75,6 +76,7 @@ async fn domains(client: &Client, units: &[&UnitStatus]) -> Markup {
                 (crate::pages::domains::list(&domains[..domains.len().min(LISTED)], now))
                 (more(domains.len(), LISTED, Some("/domains")))
             }
+            (traffic)
         }
     }
 }

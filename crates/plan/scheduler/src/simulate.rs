@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{ChangeSet, FileRecord};
+use model::{Change, ChangeSet, EvictionReason, FileRecord};
 use model::{
     Cluster, Cordon, DesiredState, LostMachine, Machine, MachineId, RecordChange, UnitRecord,
 };
@@ -37,8 +37,38 @@ pub fn simulate(
     }
     let mut planner = Planner::default();
     planner.ignores_budget = true;
-    let plan = planner.plan(&simulated, &ChangeSet::All, context);
+    let mut plan = planner.plan(&simulated, &ChangeSet::All, context);
+    for hypothesis in hypotheses {
+        if let Hypothesis::Lost(id) = hypothesis {
+            end_global_units(cluster, id, &mut plan.changes);
+        }
+    }
     (simulated, plan)
+}
+
+/// Unassigns the global units that a plan has left on a lost machine. The leader keeps them in the
+/// schedule beside a sticky unit, but they end with the machine like any others.
+fn end_global_units(cluster: &Cluster, machine: &MachineId, changes: &mut Vec<Change>) {
+    let assigned = cluster.schedule.get(machine).into_iter();
+    for name in assigned.flat_map(|units| units.keys()) {
+        let has_target = cluster.targets.contains_key(name);
+        let is_global = (cluster.units.get(name)).is_some_and(|unit| unit.is_global(has_target));
+        let is_ended = |change: &Change| matches!(change, Change::Unassign { unit, machine: from, .. } if (unit, from) == (name, machine));
+        if !is_global || name.is_template() || changes.iter().any(is_ended) {
+            continue;
+        }
+        // keep the order by name
+        let is_later = |change: &Change| change.unit().is_some_and(|unit| unit > name);
+        let position = changes.iter().position(is_later).unwrap_or(changes.len());
+        let end = Change::Unassign {
+            unit: name.clone(),
+            machine: machine.clone(),
+            reason: EvictionReason::MachineLost,
+            clear_target: false,
+            order_removal: false,
+        };
+        changes.insert(position, end);
+    }
 }
 
 fn record_changes(cluster: &Cluster, hypothesis: &Hypothesis) -> Vec<RecordChange> {

@@ -48,6 +48,12 @@ async fn simulated_loss_lists_moved_and_retained_units() {
         retained("sticky.service", None, "Sticky="),
     ];
     assert_eq!(simulation.retained, retained_units);
+    let first = &simulation.moves[0];
+    assert_eq!(
+        [&first.unit, &first.from, &first.to, &first.reason],
+        ["all.service", "aaa", "", "machine lost"],
+        "a global unit ends with the machine, although a sticky unit waits there"
+    );
 
     // mass-failure protection: two of three machines are lost at once
     let simulation = simulate(&b, r#"{"lose":["aaa","bbb"]}"#).await;

@@ -13,6 +13,7 @@
 //! | `dependencies` | Does a unit lack one that it starts after? |
 //! | `backends` | Does the front reach an instance? Updates depend on that. |
 //! | `open_ports` | Does a unit listen in public without having said so? |
+//! | `spread` | Are all instances of a service on one machine? |
 //! | `lost_writes` | Has a failover lost writes, or a unit left them behind? |
 //! | `failover` | Would each unit work again after the failure of its machine? |
 //! | `volumes` | What would that failure leave of each volume? |
@@ -33,6 +34,7 @@ mod probes;
 #[cfg(test)]
 mod protection_tests;
 mod sites;
+mod spread;
 pub mod status;
 #[cfg(test)]
 mod tests;
@@ -93,6 +95,7 @@ pub fn problems(
             failures,
         ));
         problems.extend(failover::blocked_ports(cluster, &probes.paths()));
+        problems.extend(spread::of_templates(cluster, &probes));
     }
     let is_named = |unit: &String| unit.parse().is_ok_and(|unit| is_selected(&unit));
     problems.retain(|problem| problem.units.is_empty() || problem.units.iter().any(is_named));

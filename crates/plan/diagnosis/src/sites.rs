@@ -11,6 +11,7 @@ use model::{Cluster, DesiredState, Readiness, Unit};
 use unitfile::UnitName;
 
 use crate::probes::{FrontProbe, Probes};
+use crate::spread::on_one_machine;
 use crate::{dependencies, listed, machine};
 
 /// For how many seconds a front may refuse connections, as it does while Caddy restarts.
@@ -40,7 +41,8 @@ pub(crate) fn problems(cluster: &Cluster, probes: &Probes<'_>, now: Duration) ->
         }
         problems.extend(server_errors(cluster, &domain, &launched));
         if probes.has_several_machines() {
-            problems.extend(on_one_machine(cluster, &domain, &launched));
+            let kind = ProblemKind::Failover;
+            problems.extend(on_one_machine(cluster, kind, &domain, &launched));
         }
     }
     problems
@@ -135,34 +137,6 @@ fn server_errors(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Opti
     Some(
         ProblemKind::Front
             .with(severity, message)
-            .affecting(names(launched)),
-    )
-}
-
-/// Reports a domain with several instances that are all on the same machine.
-fn on_one_machine(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
-    let shares_volume = |unit: &Unit| {
-        unit.requirements
-            .iter()
-            .any(|options| options.shares_volume)
-    };
-    let instances = launched
-        .iter()
-        .filter(|unit| !unit.is_stand_in() && !shares_volume(unit));
-    let machines = Vec::from_iter(instances.filter_map(|unit| cluster.targets.get(&unit.name)));
-    let [first, others @ ..] = &machines[..] else {
-        return None;
-    };
-    if others.is_empty() || others.iter().any(|other| other != first) {
-        return None;
-    }
-    let message = format!(
-        "All instances of {domain} run on {}, and would fail with it; \"fleetctl move\" moves one.",
-        machine(first)
-    );
-    Some(
-        ProblemKind::Failover
-            .with(Severity::Limit, message)
             .affecting(names(launched)),
     )
 }

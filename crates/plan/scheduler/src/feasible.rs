@@ -280,16 +280,24 @@ impl<'a> View<'a> {
         if !self.has_conflict(unit, machine) {
             return None;
         }
+        let conflicting = self.conflicting_units(unit, machine);
+        conflicting.min_by_key(|&other| &self.snapshot.units[other].name)
+    }
+
+    /// All units on the machine that conflict with `unit`, which is not there yet.
+    pub(crate) fn conflicting_units(
+        self,
+        unit: UnitKey,
+        machine: MachineKey,
+    ) -> impl Iterator<Item = UnitKey> + 'a {
         let units = &self.snapshot.units;
-        let spec = units[unit].spec.as_ref()?;
-        let conflicts = |&other: &UnitKey| {
-            units[other].spec.as_ref().is_some_and(|other| {
+        self.placements.units_on(machine).filter(move |&other| {
+            let specs = units[unit].spec.as_ref().zip(units[other].spec.as_ref());
+            specs.is_some_and(|(spec, other)| {
                 has_common(&spec.conflicts, &other.matched_by)
                     || has_common(&other.conflicts, &spec.matched_by)
             })
-        };
-        let conflicting = self.placements.units_on(machine).filter(conflicts);
-        conflicting.min_by_key(|&other| &units[other].name)
+        })
     }
 
     /// The first unit by name on the machine that replaces `unit`.

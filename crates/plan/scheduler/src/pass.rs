@@ -12,6 +12,7 @@ use unitfile::Hash;
 
 use crate::equivalence::EquivalenceClass;
 use crate::feasible::View;
+use crate::place::Choices;
 use crate::placements::Placements;
 use crate::queue::PlacementQueue;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
@@ -47,6 +48,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) reopened_machines: BTreeSet<MachineKey>,
     /// Classes of units that currently fit no machine.
     pub(crate) unschedulable_classes: BTreeSet<EquivalenceClass>,
+    /// What the stage `place` has decided so far, and may still revise.
+    pub(crate) choices: Choices,
 }
 
 /// What a pass has to look at. When planning starts from nothing, that is everything.
@@ -106,6 +109,7 @@ impl<'a> Pass<'a> {
             vacated_machines: BTreeSet::new(),
             reopened_machines: BTreeSet::new(),
             unschedulable_classes: BTreeSet::new(),
+            choices: Choices::default(),
         }
     }
 

@@ -3,7 +3,10 @@
 //! A *follower* is a unit that names a *peer* in `MachineOf=`. *Sharers* are units with the same
 //! managed volume. A *selector* is what a unit requires and prefers of a machine's metadata.
 
+mod dead_ends;
 mod sharers;
+
+pub(crate) use dead_ends::Choices;
 
 use crate::equivalence::EquivalenceClass;
 use crate::feasible::View;
@@ -12,6 +15,10 @@ use crate::placements::RankedGroup;
 use crate::score::{Failures, Score};
 use crate::snapshot::{MachineKey, PatternKey, SelectorKey, UnitKey};
 
+/// How many further machines are tried for an instance whose best machine so far has a sibling.
+/// Without a limit, each instance of a template with more instances than machines would try them all.
+const SIBLING_LOOKAHEAD: usize = 32;
+
 impl Pass<'_> {
     /// Looks for a machine for every queued unit, global units first, then in order of name.
     ///
@@ -19,11 +26,14 @@ impl Pass<'_> {
     /// They end because units never replace one another in a circle.
     pub(crate) fn place_pending(&mut self) {
         for _ in 0..=self.snapshot.units.len() {
-            if !self.work.queue.start_round() {
+            let has_work = self.work.queue.start_round()
+                || (self.leave_dead_ends() && self.work.queue.start_round());
+            if !has_work {
                 break;
             }
             self.place_round();
         }
+        self.choices = Choices::default();
         self.reopened_machines.clear();
         self.unschedulable_classes.clear();
     }
@@ -104,11 +114,15 @@ impl Pass<'_> {
             && EquivalenceClass::new(self.snapshot, unit)
                 .is_some_and(|class| self.unschedulable_classes.contains(&class));
         if is_unschedulable {
-            return;
+            return self.choices.note_failure(unit);
         }
         match self.view().best_machine(unit) {
-            Some(machine) => self.place(unit, machine),
+            Some(machine) => {
+                self.choices.note_placement(unit);
+                self.place(unit, machine);
+            }
             None => {
+                self.choices.note_failure(unit);
                 let class = EquivalenceClass::new(self.snapshot, unit);
                 self.unschedulable_classes.extend(class);
             }
@@ -171,7 +185,8 @@ impl View<'_> {
     /// The machines of a group have the same penalty from the unit's preferences, and are ranked by
     /// load. The other parts of a score can only make it worse. So if m1 is the first of the best
     /// group and has no other drawback, no further machine is scored. If m1 has the unit's port in
-    /// use, the search continues with m2.
+    /// use, the search continues with m2. If m1 only has a sibling of the unit, the search ends
+    /// after [`SIBLING_LOOKAHEAD`] machines.
     fn best_ranked_machine(
         self,
         unit: UnitKey,
@@ -187,17 +202,25 @@ impl View<'_> {
         groups.sort_by_key(|(penalty, _)| *penalty);
         let mut best: Option<(Score, MachineKey)> = None;
         for (penalty, group) in groups {
+            let mut lookahead = 0..SIBLING_LOOKAHEAD;
             for (rank, &machine) in &group.machines {
-                // whether `best` is at least as good as the best score that this machine could
-                // have; the rest of the group ranks lower still
-                let is_beaten = |(best, _): &(Score, MachineKey)| {
-                    best.failures == Failures::NONE
-                        && !best.is_port_taken
-                        && !best.is_unstable
-                        && (best.penalty, best.site_instances, &best.rank) <= (penalty, 0, rank)
-                };
-                if best.as_ref().is_some_and(is_beaten) {
-                    break;
+                if let Some((best, _)) = &best
+                    && best.failures == Failures::NONE
+                    && !best.is_port_taken
+                    && !best.is_unstable
+                    && best.penalty <= penalty
+                {
+                    // whether `best` is at least as good as this machine with so many siblings
+                    let beats = |siblings| {
+                        (best.penalty, best.siblings, &best.rank) <= (penalty, siblings, rank)
+                    };
+                    // the rest of the group ranks lower still
+                    if beats(0) || lookahead.next().is_none() {
+                        break;
+                    }
+                    if beats(self.siblings_on(unit, machine)) {
+                        continue;
+                    }
                 }
                 if !is_feasible(machine) {
                     continue;
@@ -207,7 +230,7 @@ impl View<'_> {
                     is_port_taken: self.is_port_taken(unit, machine),
                     is_unstable: self.snapshot.is_unstable(machine),
                     penalty: penalty + self.avoided_units_penalty(unit, machine),
-                    site_instances: self.site_instances(unit, machine),
+                    siblings: self.siblings_on(unit, machine),
                     rank: rank.clone(),
                 };
                 if best.as_ref().is_none_or(|(best, _)| score < *best) {

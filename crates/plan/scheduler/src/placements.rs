@@ -227,6 +227,17 @@ impl Placements {
             .map(|(&machine, matches)| (machine, matches.matching))
     }
 
+    /// The machines with units that have a pattern in `Conflicts=`.
+    pub(crate) fn machines_conflicting(
+        &self,
+        pattern: PatternKey,
+    ) -> impl Iterator<Item = MachineKey> + '_ {
+        let machines = self.matches.get(pattern).into_iter().flatten();
+        machines
+            .filter(|(_, matches)| matches.conflicting > 0)
+            .map(|(&machine, _)| machine)
+    }
+
     /// Units that should run and are on no machine.
     pub(crate) fn pending(&self) -> &BTreeSet<UnitKey> {
         &self.pending

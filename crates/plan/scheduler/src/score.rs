@@ -20,8 +20,8 @@ pub(crate) struct Score {
     /// What the unit's preferences say against the machine: `Prefer=`, `Avoid=`, `Spread=`,
     /// `AvoidUnits=`.
     pub(crate) penalty: i64,
-    /// For a unit with `Domain=`, the number of its siblings on the machine.
-    pub(crate) site_instances: u32,
+    /// The number of the unit's siblings on the machine.
+    pub(crate) siblings: u32,
     /// Among equals the least loaded machine wins, then the first by id.
     pub(crate) rank: LoadRank,
 }
@@ -50,19 +50,16 @@ impl View<'_> {
             is_port_taken: self.is_port_taken(unit, machine),
             is_unstable: self.snapshot.is_unstable(machine),
             penalty: self.penalty(unit, machine),
-            site_instances: self.site_instances(unit, machine),
+            siblings: self.siblings_on(unit, machine),
             rank: LoadRank::new(self.placements.load(machine), id),
         }
     }
 
-    /// How many other instances of the unit's template a machine has, if the unit serves a domain.
-    pub(crate) fn site_instances(self, unit: UnitKey, machine: MachineKey) -> u32 {
+    /// How many other instances of the unit's template a machine has.
+    pub(crate) fn siblings_on(self, unit: UnitKey, machine: MachineKey) -> u32 {
         let entry = &self.snapshot.units[unit];
-        let is_site = entry
-            .requirements()
-            .is_some_and(|options| !options.domains.is_empty());
         let siblings = entry.spec.as_ref().and_then(|spec| spec.siblings);
-        siblings.filter(|_| is_site).map_or(0, |siblings| {
+        siblings.map_or(0, |siblings| {
             let all = self.placements.matches(siblings, machine).matching;
             all.saturating_sub(self.placements.is_on(unit, machine).into())
         })

@@ -135,14 +135,14 @@ impl View<'_> {
             .map(|unit| i64::from(load_of(self.snapshot, unit, to)))
             .sum();
         let load = |machine: MachineKey| i64::from(self.placements.load(machine));
-        // the instances that serve a domain should stay spread over the machines
-        let gathers_site = self.site_instances(leading, to) > self.site_instances(leading, from);
+        // the instances of a template should stay spread over the machines
+        let gathers_siblings = self.siblings_on(leading, to) > self.siblings_on(leading, from);
         // a group of load 1 moves from load 5 to load 3, but not to load 4
         let evens_load = load(to) + added_load < load(from);
         let current = self.penalty_in_place(leading, from);
         let proposed = self.penalty(leading, to);
         let is_better = if proposed == current {
-            evens_load && !gathers_site
+            evens_load && !gathers_siblings
         } else {
             proposed < current
         };

@@ -106,11 +106,7 @@ impl Snapshot {
             .iter()
             .filter_map(|(weight, text)| Some((*weight, acquire(text)?)))
             .collect();
-        let needs_siblings = requirements.max_per_machine.is_some()
-            || !requirements.selector.spread.is_empty()
-            || !requirements.domains.is_empty();
         let siblings = sibling_pattern(&self.units[unit].name)
-            .filter(|_| needs_siblings)
             .and_then(|text| self.acquire_pattern(&text, change));
         for &pattern in peers.iter().flatten() {
             self.patterns.get_mut(pattern).followers.insert(unit);

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
+mod dead_ends;
 mod fuzz;
 mod histories;
 mod many;

@@ -61,3 +61,17 @@ fn all_units_replace_the_same_units() {
         "every machine has units that replace them"
     );
 }
+
+#[test]
+fn the_search_ends_for_sets_that_do_not_fit() {
+    let mut cluster = Cluster::default();
+    for number in 0..20 {
+        cluster.apply(machine(&format!("m{number}")));
+    }
+    for set in 0..10 {
+        let conflicts = format!("Conflicts=web{set}@*.service");
+        units(&mut cluster, &format!("web{set}@"), 100, &conflicts);
+    }
+    let planned = plan(&cluster, &PlanContext::default());
+    assert_eq!(planned.pending.len(), 800);
+}

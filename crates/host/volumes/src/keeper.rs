@@ -344,6 +344,10 @@ impl Keeper {
         if let Some(change) = change {
             tracing::info!(volume = %name, ?change, "changing a volume");
             Task::Change(volume, change, history).run().await?;
+            // this comes before the note in the ledger, so that an interruption repeats it
+            if matches!(step, Step::SetAside(_)) && !self.has_surviving_writers {
+                volumes.clear_harmless_failover(name).await?;
+            }
             self.is_broken = false;
             self.has_opened = *step == Step::Open;
             self.has_surviving_writers = false;

@@ -72,6 +72,8 @@ pub(crate) struct Label {
     pub(crate) written: Option<u64>,
     /// See [`OldDirectory::since`], for a directory that has left the image and got a later name.
     pub(crate) since: Option<u64>,
+    /// A snapshot that had the same content when the directory was set aside.
+    pub(crate) same_as: Option<State>,
 }
 
 impl Label {
@@ -174,6 +176,12 @@ impl Place {
         let mut all = Vec::from_iter(entries.filter_map(|entry| read_old_directory(&entry.path())));
         all.sort_by_key(|old| old.since);
         all
+    }
+
+    /// The snapshots that equal a directory which was set aside.
+    pub(crate) fn snapshots_set_aside(&self) -> impl Iterator<Item = State> + use<> {
+        let all = self.old_directories().into_iter();
+        all.filter_map(|old| Label::read(old.path.as_ref())?.same_as)
     }
 
     /// A name for a directory that is set aside now. Its time is later than in all existing names,

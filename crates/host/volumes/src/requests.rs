@@ -23,6 +23,7 @@ use volume_plan::{Custody, Source, Stamp};
 use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
 use crate::operation::OwnOperation;
+use crate::place::Place;
 use crate::place::{Layout, Volume};
 use crate::progress::ProgressSender;
 use crate::task::{Report, Task, Upkeep};
@@ -360,7 +361,21 @@ impl Volumes {
         Ok(String::new())
     }
 
-    /// Records that an operator has acknowledged the failovers from one earlier holder, or from all.
+    /// Ends the warning about the failover from this machine, if the data that the machine has set
+    /// aside shows that no write was lost.
+    pub(crate) async fn clear_harmless_failover(&self, name: &VolumeName) -> Result<()> {
+        let Some(record) = self.record(name) else {
+            return Ok(());
+        };
+        let mut snapshots = Place::find(&self.ledger.volume(name))?.snapshots_set_aside();
+        if snapshots.any(|last| volume_plan::has_lost_nothing(&record, &self.machine, last)) {
+            tracing::info!(volume = %name, "the failover has lost no write");
+            self.forget_lost_writes(name, Some(&self.machine)).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the warning about the failovers from one earlier holder, or from all.
     async fn forget_lost_writes(
         &self,
         name: &VolumeName,

@@ -26,6 +26,7 @@
 //! | `holder`, `other` | the next step of a machine with a generation, and without one |
 //! | `retention` | which states may be deleted |
 //! | `succession`, `loss`, `in_sync` | whether a replica may take over |
+//! | `lost_writes` | when the warning that a failover may have lost writes begins, and ends by itself |
 //! | `departure` | which machines do not take over, because they have shut down before the holder |
 //! | `replication` | whether a shutdown or a restore must still wait for replicas |
 //! | `adoption` | with which state an operator continues |
@@ -39,6 +40,7 @@ pub mod departure;
 mod holder;
 mod in_sync;
 mod loss;
+mod lost_writes;
 mod other;
 mod replicas;
 mod replication;
@@ -52,6 +54,7 @@ pub use adoption::{Found, Location, choose_machine, find_states, machine_for_new
 pub use custody::{Claim, Custody, Reason, Source, Stamp};
 pub use in_sync::{FRESH_SNAPSHOT, LagMeter};
 pub use loss::LossMeter;
+pub use lost_writes::has_lost_nothing;
 pub use replicas::ReplicaNeeds;
 pub use replication::Replication;
 pub use retention::{expired, must_set_aside, superseded};
@@ -135,8 +138,7 @@ fn record_for_claim(situation: &Situation<'_>, claim: Claim) -> VolumeRecord {
     match (claim.reason, previous) {
         // the replica may lack the last writes of the lost holder, so the operator is warned
         (Reason::Failover, Some(previous)) if !previous.is_complete(claim.base) => {
-            let (holder, time) = (previous.machine.clone(), situation.now.as_secs());
-            next.lost_writes.insert(holder, time);
+            lost_writes::note_failover(&mut next, previous, situation.now);
         }
         // an operator has chosen other data, which ends these warnings
         (Reason::Choice, _) if claim.source != Source::InPlace => next.lost_writes.clear(),
@@ -173,6 +175,9 @@ impl Situation<'_> {
             next.replicas.remove(self.machine);
             next.departed = &record.departed & &next.replicas;
             next.lost_writes = record.lost_writes.clone();
+            next.failed_generations = record.failed_generations.clone();
+            next.failed_generations
+                .retain(|holder, _| record.lost_writes.contains_key(holder));
         }
         next
     }

@@ -141,9 +141,6 @@ pub(super) fn wait_until_healthy(cluster: &Cluster) -> Result<()> {
     cluster.wait_for_members(3)?;
     wait_for("a status without problems", TIMEOUT, || {
         let claims = Claims::read(cluster)?;
-        if claims.status.contains("may have lost the last writes") {
-            cluster.fleetctl("volume acknowledge /var/lib/db")?;
-        }
         let mut lines = claims
             .status
             .lines()

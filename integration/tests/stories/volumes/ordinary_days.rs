@@ -166,6 +166,48 @@ fn a_machine_that_dies_without_its_fleetd_fails_over() -> Result<()> {
     })
 }
 
+#[test]
+fn only_a_failover_that_has_lost_writes_needs_an_operator() -> Result<()> {
+    run_story("drill", 3, Backing::EmbeddedStore, |cluster| {
+        let holder = cluster.machine("m2")?;
+        cluster.wait_for_votes()?;
+        cluster.fleetctl("cordon m1 m3")?;
+        for name in ["idle", "busy"] {
+            let unit = format!(
+                "{SLEEP}StateDirectory=%N\nExecStartPre=/bin/touch /var/lib/%N/%H\n[X-Fleet]\n{REPLICATE}\n"
+            );
+            cluster.start(&format!("{name}.service"), &unit)?;
+        }
+        cluster.fleetctl("uncordon m1 m3")?;
+        cluster.wait_for_replicas("idle")?;
+        cluster.wait_for_replicas("busy")?;
+        holder.cut()?;
+        holder.read([
+            "sh",
+            "-ec",
+            "echo order >/var/lib/busy/last; sync /var/lib/busy/last",
+        ])?;
+        holder.kill()?;
+        let [idle, busy] = ["idle", "busy"].map(|it| format!("The failover of /var/lib/{it} "));
+        wait_for_text(&[&idle, &busy], || status(cluster))?;
+
+        holder.boot()?;
+        holder.heal()?;
+        wait_for("the verdict on both failovers", TIMEOUT, || {
+            let status = status(cluster)?;
+            let has_set_aside = status.contains("has set its data aside in /var/lib/.fleet/busy");
+            ensure!(has_set_aside && !status.contains(&idle), "{status}");
+            Ok(())
+        })?;
+        cluster.wait_for_replicas("busy")?;
+        ensure!(status(cluster)?.contains(&busy));
+        cluster.fleetctl("volume acknowledge /var/lib/busy")?;
+        wait_for("a healthy cluster", TIMEOUT, || {
+            cluster.fleetctl("--strict cluster status").map(drop)
+        })
+    })
+}
+
 fn a_shutdown_without_fleetd_loses_no_write() -> Result<()> {
     run_story("down-off", 3, Backing::EmbeddedStore, |cluster| {
         start_application(cluster)?;

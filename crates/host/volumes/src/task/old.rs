@@ -46,15 +46,15 @@ fn label_of(directory: &Path, state: Option<State>) -> Label {
     Label {
         state,
         written,
-        since: None,
+        ..Label::default()
     }
 }
 
 /// Sets a subvolume aside. It stays in the image (the [`Pool`]) under a new name, and the work
 /// directory gets a link to it. The link is written first, so that a crash leaves at worst a
 /// dangling link, and never unlisted data.
-fn keep_subvolume(place: &Place, pool: &Pool, name: &str, state: Option<State>) -> Result<()> {
-    let link = label_next(place, OldKind::Replaced, label_of(&pool.path(name), state))?;
+fn keep_subvolume(place: &Place, pool: &Pool, name: &str, label: Label) -> Result<()> {
+    let link = label_next(place, OldKind::Replaced, label)?;
     let kept = pool.path(&link.file_name().unwrap_or_default().to_string_lossy());
     symlink(&kept, &link)?;
     sync(&place.work)?;
@@ -72,7 +72,19 @@ pub(super) fn keep_live(place: &Place, pool: &Pool, state: Option<State>) -> Res
         return Ok(());
     }
     unmount(place)?;
-    keep_subvolume(place, pool, LIVE, state)
+    let label = Label {
+        same_as: state.and_then(|held| snapshot_equal_to_live(pool, held)),
+        ..label_of(&pool.path(LIVE), state)
+    };
+    keep_subvolume(place, pool, LIVE, label)
+}
+
+/// Returns the newest snapshot of the generation `held`, if `live` is known to be unchanged since.
+fn snapshot_equal_to_live(pool: &Pool, held: State) -> Option<State> {
+    pool.flush().ok()?;
+    let newest = pool.snapshots().ok()?.pop()?;
+    let is_equal = held.includes(pool.state(newest)) && !pool.has_changed_since(newest).ok()?;
+    is_equal.then(|| pool.state(newest))
 }
 
 /// Sets the newest snapshot aside if it may have writes that the data replacing it lacks.
@@ -95,7 +107,8 @@ pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> 
         pool.path(DIVERGED)
     )?;
     pool.note(newest).owners.apply(&pool.path(DIVERGED))?;
-    keep_subvolume(place, pool, DIVERGED, Some(state))
+    let label = label_of(&pool.path(DIVERGED), Some(state));
+    keep_subvolume(place, pool, DIVERGED, label)
 }
 
 /// Sets the directory of a volume without an image aside, if it has entries. podman cannot use a
@@ -156,6 +169,7 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
             state: old.state,
             written: old.written,
             since: Some(old.since),
+            same_as: None,
         };
         let kept = label_next(place, old.kind, label)?;
         rename(&copy, &kept)?;

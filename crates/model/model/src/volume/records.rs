@@ -71,6 +71,10 @@ pub struct VolumeRecord {
     /// that. Each has the time of the failover, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lost_writes: BTreeMap<MachineId, u64>,
+    /// For each machine in `lost_writes` that is there for a single failover: the generation that it
+    /// held. The machine can clear its entry if it finds that this generation has lost nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_generations: BTreeMap<MachineId, u64>,
     /// The `VolumeKeepReplacedSec=` that its units had last.
     #[serde(default, with = "optional_millis", skip_serializing_if = "is_default")]
     pub keep_replaced: Option<Duration>,
@@ -109,6 +113,7 @@ impl VolumeRecord {
             departed: BTreeSet::new(),
             last_snapshot: None,
             lost_writes: BTreeMap::new(),
+            failed_generations: BTreeMap::new(),
             keep_replaced: None,
             revision: 0,
             unknown_fields: UnknownFields::default(),

@@ -1,5 +1,6 @@
 //! The front with Debian's Caddy, and updates that start before they stop. Pebble is the authority.
 
+mod caddy_versions;
 mod harm;
 mod procfile;
 mod releases;

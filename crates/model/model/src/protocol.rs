@@ -12,7 +12,7 @@
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
 //! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions; the closed network; the table of the front |
 //! | 7 | 1.6.0 | replicas that have left before their holder; the writes that a failover may have lost; checks of sites; moves of units that share a volume without `VolumeMode=`; the table of the names; blue-green updates; options of sites; `NameCheck=` |
-//! | 8 | 1.7.0 | the servers of machines, and those that are superseded |
+//! | 8 | 1.7.0 | the servers of machines, and those that are superseded; `DomainBalance=strict-local` |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -187,6 +187,9 @@ pub const SITE_OPTIONS: u32 = 7;
 /// The protocol that has added the records of [superseded](crate::superseded) copies. Earlier releases
 /// would log them as malformed.
 pub const SUPERSEDED: u32 = 8;
+
+/// The protocol that has added `DomainBalance=strict-local`. Earlier fronts would not serve the domain.
+pub const STRICT_LOCAL: u32 = 8;
 
 #[cfg(test)]
 mod tests {

@@ -13,6 +13,7 @@ pub enum Release {
     V1_4,
     V1_5,
     V1_6,
+    V1_7,
 }
 
 impl Release {

@@ -22,11 +22,13 @@ pub struct Routing {
 
 /// Which instance gets a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub enum Balance {
     /// The instances on the machine of the front, if it has any and they are not busy.
     #[default]
     Local,
+    /// The instances on the machine of the front, if it has any, however busy they are.
+    StrictLocal,
     /// All instances in turn.
     Spread,
     /// The instance that the client's cookie names.
@@ -37,6 +39,7 @@ impl Balance {
     pub(crate) fn parse(text: &str) -> Option<Balance> {
         match text {
             "local" => Some(Balance::Local),
+            "strict-local" => Some(Balance::StrictLocal),
             "spread" => Some(Balance::Spread),
             "sticky" => Some(Balance::Sticky),
             _ => None,

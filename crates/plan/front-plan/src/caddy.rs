@@ -138,8 +138,9 @@ struct Server<'a> {
 impl Server<'_> {
     fn listening_on(&self, port: u16) -> Value {
         let settings = &self.sites.settings;
-        let routes = challenge(self.sites)
+        let routes = reporting::access_log_routes(self.sites)
             .into_iter()
+            .chain(challenge(self.sites))
             .chain(self.hosts())
             .chain([health_check(settings.ports()[0])])
             .chain([json!({"handle": [status(404)]})]);
@@ -151,7 +152,7 @@ impl Server<'_> {
             "automatic_https": {"disable": true},
             "protocols": Vec::from_iter(["h1", "h2"].into_iter().chain(has_plain_grpc.then_some("h2c"))),
             "read_header_timeout": "1m",
-            "logs": reporting::access_logs(self.sites, port, self.edition),
+            "logs": reporting::access_logs(self.sites),
             "errors": reporting::error_pages(self.sites),
             "tls_connection_policies": self.tls,
         });

@@ -20,8 +20,12 @@ use serde::{Deserialize, Serialize};
 use crate::Sites;
 pub use crate::instance::Instance;
 
-/// The label before a domain's name that prefers the instances of this machine.
+/// The label before a domain's name that prefers the instances of this machine, while all instances
+/// have one version.
 pub(crate) const LOCAL: &str = "local";
+
+/// The label that always prefers the instances of this machine.
+pub(crate) const STRICT: &str = "strict";
 
 /// The name that leads to this machine while its front [can serve](Routes::can_serve).
 pub(crate) const HEALTH_NAME: &str = "health._domain";
@@ -64,9 +68,9 @@ pub struct Routes {
     /// The version of the sites, if the routes come from current records.
     pub current_sites: Option<String>,
     by_domain: BTreeMap<String, Vec<Route>>,
-    /// Whether any unit has a domain.
-    #[serde(default)]
-    has_domains: bool,
+    /// Whether any unit with a domain should run.
+    #[serde(default, rename = "has_domains")]
+    expects_instances: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -183,7 +187,7 @@ impl Routes {
             open_until: end.saturating_sub(CLOSING_TIME),
             current_sites: matches!(evidence, Evidence::Records(_)).then(|| sites.version.clone()),
             by_domain,
-            has_domains,
+            expects_instances: has_domains && !sites.is_idle,
         }
     }
 
@@ -251,11 +255,11 @@ impl Routes {
         (now + ROUTE_LIFETIME).saturating_sub(self.open_until + CLOSING_TIME)
     }
 
-    /// Whether a load balancer should send visitors here: this machine reaches an instance, or has
-    /// found no fault with any.
+    /// Whether a load balancer should send visitors here: this machine reaches an instance, has
+    /// found no fault with any, or no site should run.
     pub fn can_serve(&self, now: Duration) -> bool {
         let has = |reach| self.valid_at(now).any(|route| route.reach == reach);
-        !self.has_domains
+        !self.expects_instances
             || has(ConditionStatus::True)
             || (has(ConditionStatus::Unknown) && !has(ConditionStatus::False))
     }
@@ -276,17 +280,22 @@ impl Routes {
         name.ends_with("._domain")
     }
 
-    /// Returns the zone that answers a query for `[LABEL.]DIGEST._domain`.
+    /// Returns the zone that answers a query for `[LABEL.]...DIGEST._domain`.
+    ///
+    /// The labels may include [`LOCAL`], [`STRICT`], and the name of an instance that has just
+    /// failed a request. Other labels have no effect.
     pub fn zone(&self, name: &str, now: Duration) -> Zone {
         let mut zone = Zone::default();
         if name == HEALTH_NAME && self.can_serve(now) {
             zone.extend(name, &[Ipv4Addr::LOCALHOST.into()], &[]);
         }
-        // `local.abc._domain` has the label `local`, and `abc._domain` has none
-        let (label, domain) = name
-            .split_once('.')
-            .filter(|(_, rest)| Routes::have_name(rest))
-            .unwrap_or(("", name));
+        // `local.abc._domain` has the labels `local.`, and `abc._domain` has none
+        let start = name
+            .rmatch_indices('.')
+            .nth(1)
+            .map_or(0, |(dot, _)| dot + 1);
+        let (labels, domain) = name.split_at(start);
+        let has_label = |label| labels.split('.').any(|it| it == label);
         let routes = self
             .by_domain
             .get(domain)
@@ -296,8 +305,16 @@ impl Routes {
         // prefer local instances only while all have one version, so that a canary gets its share
         // of the requests wherever the visitors arrive
         let versions = BTreeSet::from_iter(routes.clone().map(|route| route.instance.version));
-        let prefers_local = label == LOCAL && versions.iter().flatten().count() <= 1;
-        let preference = |route: &Route| (route.preference(), prefers_local && !route.is_local);
+        let prefers_local =
+            has_label(STRICT) || (has_label(LOCAL) && versions.iter().flatten().count() <= 1);
+        let preference = |route: &Route| {
+            let has_failed = labels.contains(&route.instance.target().host);
+            (
+                route.preference(),
+                has_failed,
+                prefers_local && !route.is_local,
+            )
+        };
         let best = routes.clone().map(preference).min();
         for route in routes {
             // publish the addresses of all routes, not only the preferred ones, because Caddy

@@ -12,7 +12,7 @@ use model::domain::Domain;
 use model::endpoints::{Availability, UnitCopy};
 use model::requirements::Expression;
 use model::routing::Routing;
-use model::{Cluster, MachineId, Rollout};
+use model::{Cluster, DesiredState, MachineId, Rollout};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
@@ -40,6 +40,8 @@ pub struct Front {
     pub epoch: u64,
     /// The routing of each domain that does not have the default, by URL.
     pub(crate) routing: BTreeMap<String, Routing>,
+    /// Whether there are domains, and operators have stopped all their units.
+    pub(crate) is_idle: bool,
 }
 
 /// All that a machine needs to serve without the records. It has private keys.
@@ -55,6 +57,9 @@ pub struct Sites {
     pub machines: BTreeSet<MachineId>,
     /// The thumbprint of the ACME account, which is part of each answer to a challenge.
     pub(crate) thumbprint: Option<String>,
+    /// See [`Front::is_idle`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_idle: bool,
 }
 
 /// What is served under one host name.
@@ -142,7 +147,13 @@ impl Front {
         let mut hosts =
             BTreeMap::from_iter(records.sites.keys().map(|host| (host.clone(), Vec::new())));
         let mut routing = BTreeMap::new();
-        for (domain, units) in cluster.domains() {
+        let domains = cluster.domains();
+        let is_launched = |name: &&UnitName| {
+            let unit = cluster.units.get(*name);
+            !name.is_template() && unit.is_some_and(|unit| unit.desired == DesiredState::Launched)
+        };
+        let is_stopped = !domains.is_empty() && !domains.values().flatten().any(is_launched);
+        for (domain, units) in domains {
             // the first unit that asks for a routing other than the default decides
             let custom = units
                 .iter()
@@ -162,10 +173,14 @@ impl Front {
             .copied()
             .max()
             .unwrap_or_default();
+        let instances = current_instances(cluster, epoch);
+        // a socket starts its service without a launch
+        let is_idle = is_stopped && instances.iter().all(|instance| instance.is_reserve);
         Front {
-            instances: current_instances(cluster, epoch),
+            instances,
             epoch,
             routing,
+            is_idle,
             machines,
             others,
             records,
@@ -252,6 +267,7 @@ impl Front {
                 .account
                 .as_ref()
                 .map(|account| account.thumbprint.clone()),
+            is_idle: self.is_idle,
         }
     }
 

@@ -20,6 +20,9 @@ use crate::{Front, Records};
 pub const SITES: &str = "site/";
 /// The name of the seal. It is written last, and arrives through the same watch as the sites.
 pub const SEAL: &str = "site/@seal";
+/// The name of the entry `Serves(false)` that exists while all sites are stopped. Earlier releases
+/// ignore it, whereas they would log a new kind of entry as malformed.
+const IDLE: &str = "site/@idle";
 const MACHINES: &str = "machine/";
 
 /// The entries by name.
@@ -64,6 +67,9 @@ impl Front {
         for id in self.machines.iter().chain(&self.others) {
             table.insert(name_of(id), Entry::Serves(self.machines.contains(id)));
         }
+        if self.is_idle {
+            table.insert(IDLE.to_owned(), Entry::Serves(false));
+        }
         for domain in self.hosts.values().flatten() {
             let url = domain.to_string();
             let routing = self.routing.get(&url).copied().unwrap_or_default();
@@ -94,6 +100,7 @@ impl Front {
         for (name, entry) in entries {
             let machine = || MachineId::parse(name.strip_prefix(MACHINES)?).ok();
             match entry {
+                Entry::Serves(_) if name == IDLE => front.is_idle = true,
                 Entry::Serves(true) => front.machines.extend(machine()),
                 Entry::Serves(false) => front.others.extend(machine()),
                 Entry::Domain(url, routing) => {

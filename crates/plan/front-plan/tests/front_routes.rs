@@ -109,6 +109,16 @@ impl World {
                 let [first, then] = ["local.", "last."].map(|label| self.resolve(label, domain));
                 return format!("{state}; {domain}: first [{first}], then [{then}]\n");
             }
+            ["strict-route", domain] => return format!("[{}]\n", self.resolve("strict.", domain)),
+            ["retry", label, domain, "after", address] => {
+                let name = Domain::parse(domain).unwrap().dns_name();
+                let zone = self.routes.zone(&name, self.now);
+                let mut targets = zone.records(&name).unwrap().targets.into_iter();
+                let failed =
+                    targets.find(|it| zone.addresses(&it.host).any(|ip| ip.to_string() == address));
+                let labels = format!("{label}.{}.fleet.internal.", failed.unwrap().host);
+                return format!("[{}]\n", self.resolve(&labels, domain));
+            }
             ["connection", peer, ref details @ ..] => {
                 let line = format!("0 0 10.0.0.1:40000 {peer} {}", details.join(" "));
                 let former = self.peers.former(&self.routes, self.now);

@@ -69,6 +69,47 @@ fn requests_are_shared_and_one_that_crashes_its_server_is_not_repeated() -> Resu
 }
 
 #[test]
+fn a_strictly_local_site_keeps_its_visitors_and_may_be_stopped() -> Result<()> {
+    run_story("front-strict", 2, Backing::EmbeddedStore, |cluster| {
+        enable(cluster)?;
+        cluster.write_unit("frail/frail.py", include_str!("frail.py"))?;
+        let unit = format!(
+            "[Service]\nExecStart=/usr/bin/python3 /opt/fleet/%N/frail.py v1 0.0.0.0\n\
+             [X-Fleet]\nGlobal=yes\nFiles=frail.py\nPort=http:auto\nDomain={URL}\nUpdateSettleSec=0\n\
+             DomainBalance=strict-local\nHealthCheck=tcp://127.0.0.1:${{PORT_HTTP}}\n"
+        );
+        cluster.write_unit("frail/frail.service", &unit)?;
+        cluster.fleetctl("apply frail")?;
+        expect(cluster, "m1", URL, "v1@m1")?;
+        expect(cluster, "m2", URL, "v1@m2")?;
+        // by default, this crowd is shared, and a request with the header goes to any instance
+        let crowd = format!("--parallel --parallel-immediate --parallel-max 6 {URL}/slow[1-12]");
+        for headers in ["", "-H Idempotency-Key:1 "] {
+            let answers = get(
+                &cluster.lab,
+                cluster.machine("m1")?,
+                &format!("{headers}{crowd}"),
+            )?;
+            ensure!(answers == "v1@m1;".repeat(12), "{answers}");
+        }
+        shell(cluster, "m1", "systemctl stop frail")?;
+        let answer = get(&cluster.lab, cluster.machine("m1")?, URL)?;
+        ensure!(answer == "v1@m2;", "{answer}");
+
+        cluster.fleetctl("stop frail")?;
+        for (front, address) in [("m1", "10.99.0.11"), ("m2", "10.99.0.12")] {
+            expect(cluster, front, URL, "503")?;
+            get(
+                &cluster.lab,
+                cluster.machine(front)?,
+                &format!("http://{address}/healthz"),
+            )?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn an_update_that_the_front_does_not_reach_is_rolled_back() -> Result<()> {
     run_story("front-reach", 2, Backing::EmbeddedStore, |cluster| {
         enable(cluster)?;

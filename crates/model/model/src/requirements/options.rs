@@ -110,7 +110,7 @@ options! {
     "../guides/https.md" {
         /// host names, each with an optional path, at which the front serves `Port=http:`; a list
         DOMAIN "Domain": Domains, V1_4, [AllMachines, Resets, CheckedEarly];
-        /// which instance gets a request: `local`, `spread` or `sticky`
+        /// which instance gets a request: `local`, `strict-local`, `spread` or `sticky`
         DOMAIN_BALANCE "DomainBalance": Balance = "local", V1_5, [AllMachines];
         /// `grpc`: the front speaks HTTP/2 to the unit
         DOMAIN_PROTOCOL "DomainProtocol": SpeaksGrpc = "http", V1_5, [AllMachines];

@@ -318,6 +318,11 @@ pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
     if Requirements::update_order_of(file) == super::UpdateOrder::BlueGreen {
         required.push(("UpdateOrder=blue-green".to_owned(), Release::V1_6));
     }
+    let balance = typed::DOMAIN_BALANCE.option.name;
+    let mut balances = file.values(SECTION, balance);
+    if balances.any(|value| standard_spelling(balance, value) == "strict-local") {
+        required.push((format!("{balance}=strict-local"), Release::V1_7));
+    }
     let public_port = typed::PUBLIC_PORT.option.name;
     if file
         .values(SECTION, public_port)

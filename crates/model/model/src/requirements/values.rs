@@ -85,7 +85,7 @@ types! {
     UpdateOrder -> super::UpdateOrder: "stop-first, start-first or blue-green", ["start-first"],
         super::UpdateOrder::parse;
     UpdateMode -> bool: "restart or reload", ["reload"], |text| either(text, "restart", "reload");
-    Balance -> crate::routing::Balance: "local, spread or sticky", ["spread", "sticky"], crate::routing::Balance::parse;
+    Balance -> crate::routing::Balance: "local, strict-local, spread or sticky", ["spread", "sticky"], crate::routing::Balance::parse;
     SpeaksGrpc -> bool: "http or grpc", ["grpc"], |text| either(text, "http", "grpc");
     OnlyReports -> bool: "restart or report", ["report"], |text| either(text, "restart", "report");
     VolumeMode -> (): "local, scratch, follow or replicate", ["follow", "scratch"],

@@ -28,6 +28,14 @@ fn needs_1_5(line: &str) -> bool {
 }
 
 #[test]
+fn a_new_value_of_an_option_needs_its_own_release() {
+    let latest = |line| required_releases(&unit(line).1).iter().map(|it| it.1).max();
+    assert_eq!(latest("DomainBalance=strict-local"), Some(Release::V1_7));
+    assert_eq!(latest("DomainBalance='strict-local'"), Some(Release::V1_7));
+    assert_eq!(latest("DomainBalance=local"), Some(Release::V1_5));
+}
+
+#[test]
 fn another_spelling_means_the_same_once_all_machines_know_it() {
     for (typed, standard) in [
         ("Domain=a.com, b.com,c.com", "Domain=a.com  b.com\tc.com"),

@@ -9,7 +9,8 @@
 //! | `last` | all | new | if no instance was reached, or the connection of a safe request broke |
 //!
 //! A *safe* request is a GET, HEAD or OPTIONS. Each stage finds its instances in the SRV records of
-//! a DNS name for the domain. The stages `local` and `last` add a prefix to that name.
+//! a DNS name for the domain. The stages `local` and `last` add labels to that name. With
+//! `DomainBalance=strict-local`, a further label keeps all stages on this machine.
 //!
 //! Only the last stage tries again, and only until it has a connection. It must not keep connections:
 //! if a kept connection ends, Go's HTTP client connects again and reports only the refusal. A request
@@ -21,7 +22,7 @@ use model::routing::Balance;
 use serde_json::{Value, json};
 
 use super::{Edition, either, resolver};
-use crate::routes::LOCAL;
+use crate::routes::{LOCAL, STRICT};
 use crate::sites::SitePath;
 
 /// A local instance is busy while it has this many requests, and for a while after a slow response.
@@ -35,8 +36,8 @@ const BUSY_TIME: &str = "2s";
 /// yet", which is retried, from a request that the last stage has already sent.
 const LAST_STAGE_MARK: u32 = 1_000_000;
 
-/// A `try_duration` that is too short for a retry. It is set at all because a recent Caddy then
-/// keeps the body of a request, which the next stage needs.
+/// A `try_duration` that is too short for a retry. It is set at all because Caddy 2.11.2 and
+/// later then keep the body of a request, which the next stage needs.
 const ONE_ATTEMPT: &str = "1ns";
 
 const SAFE_METHODS: [&str; 3] = ["GET", "HEAD", "OPTIONS"];
@@ -61,36 +62,42 @@ impl Proxies<'_> {
         // on a kept connection, Go's client repeats requests with these headers whatever their method
         let has_idempotency_key = ["Idempotency-Key", "X-Idempotency-Key"].map(has_header);
         let last = self.last_stage(&probed);
-        let mut routes = vec![
+        // Read a small body into a placeholder, so that it is still there for a retry. Before
+        // 2.11.2, Caddy closes the body when an instance refuses the connection.
+        let is_small = json!({"header_regexp": {"Content-Length": {"pattern": r"^[1-9]\d{0,4}$"}}});
+        let read_body = json!({"handler": "vars", "body": "{http.request.body}"});
+        let routes = [
+            json!({"match": [is_small], "handle": [read_body]}),
             json!({"match": [wants_events], "handle": [self.last_stage(&unprobed)]}),
             json!({"match": has_idempotency_key, "handle": [last]}),
             json!({"handle": [self.first_stages(&last)]}),
         ];
-        if self.edition == Edition::Early {
-            // Read a small body into a placeholder, so that it is still there for a retry. Caddy 2.6
-            // closes the body when an instance refuses the connection.
-            let is_small =
-                json!({"header_regexp": {"Content-Length": {"pattern": r"^[1-9]\d{0,4}$"}}});
-            let read_body = json!({"handler": "vars", "body": "{http.request.body}"});
-            routes.insert(0, json!({"match": [is_small], "handle": [read_body]}));
-        }
         json!({"handler": "subroute", "routes": routes})
     }
 
     /// Returns the stages `local` and `all`, which fall back to the handler `last`.
     fn first_stages(&self, last: &Value) -> Value {
-        // Repeat a safe request whose connection broke. Do not repeat it after an orderly close,
-        // because the program has then read it, nor if it has a body, which has been used up.
-        let mut has_broken = matches(ERROR, "(read|write) tcp");
+        // Repeat a safe request whose connection was reset, or closed without a response, as by a
+        // process that ends. Do not repeat it if it has a body, which has been used up.
+        let mut has_broken = matches(ERROR, "(read|write) tcp|EOF$|closed idle connection$");
         has_broken["method"] = json!(SAFE_METHODS);
         has_broken["not"] = json!([
             has_header("Content-Length"),
             has_header("Transfer-Encoding")
         ]);
         let is_unsent = matches(ERROR, "^(dial |no upstreams)");
-        let to_last = json!({"match": [is_unsent, has_broken], "handle": [last]});
+        // A program that ends may close its port a moment after its connections, so the last stage
+        // avoids this instance. A sticky visitor would lose the instance for good.
+        let avoid =
+            json!({"handler": "vars", "fleet_failed": "{http.reverse_proxy.upstream.host}"});
+        let to_last = Vec::from_iter(
+            (self.path.routing.balance != Balance::Sticky)
+                .then(|| json!({"match": [has_broken], "handle": [avoid]}))
+                .into_iter()
+                .chain([json!({"match": [is_unsent, has_broken], "handle": [last]})]),
+        );
         let (no_prefix, no_health_checks) = ("", Value::Null);
-        let all = self.with_kept_connections(no_prefix, &no_health_checks, vec![to_last.clone()]);
+        let all = self.with_kept_connections(no_prefix, &no_health_checks, to_last.clone());
         if self.path.routing.balance != Balance::Local {
             return all;
         }
@@ -101,7 +108,11 @@ impl Proxies<'_> {
             "max_fails": 1,
         }});
         let to_all = json!({"match": [matches(ERROR, "^no upstreams")], "handle": [all]});
-        self.with_kept_connections(&format!("{LOCAL}."), &busy_limits, vec![to_all, to_last])
+        self.with_kept_connections(
+            &format!("{LOCAL}."),
+            &busy_limits,
+            [vec![to_all], to_last].concat(),
+        )
     }
 
     /// Returns a stage that makes one attempt. After an error, the first matching route of
@@ -142,7 +153,7 @@ impl Proxies<'_> {
     fn last_stage(&self, keep_alive: &Value) -> Value {
         // Caddy stores the limit with the cached answer for a name, so this stage has its own name.
         // It counts failures by address, and those of the local stage must not count here.
-        let mut proxy = self.proxy("last.", keep_alive);
+        let mut proxy = self.proxy("last.{http.vars.fleet_failed}", keep_alive);
         proxy["health_checks"] = json!({"passive": {"unhealthy_request_count": LAST_STAGE_MARK, "max_fails": LAST_STAGE_MARK}});
         let has_tried = matches(
             "{http.reverse_proxy.upstream.max_requests}",
@@ -159,16 +170,21 @@ impl Proxies<'_> {
         let SitePath {
             dns_name, routing, ..
         } = self.path;
-        let policy = match routing.balance {
-            Balance::Local | Balance::Spread => json!({"policy": "round_robin"}),
+        let in_turn = json!({"policy": "round_robin"});
+        let (label, policy) = match routing.balance {
+            Balance::Local | Balance::Spread => (String::new(), in_turn),
+            Balance::StrictLocal => (format!("{STRICT}."), in_turn),
             // give each domain its own cookie, because the paths of a host name share its cookies
-            Balance::Sticky => json!({"policy": "cookie", "name": format!("fleet-{dns_name:.8}")}),
+            Balance::Sticky => (
+                String::new(),
+                json!({"policy": "cookie", "name": format!("fleet-{dns_name:.8}")}),
+            ),
         };
         let mut proxy = json!({
             "handler": "reverse_proxy",
             "dynamic_upstreams": {
                 "source": "srv",
-                "name": format!("{dns_prefix}{dns_name}.{}.", names::DOMAIN),
+                "name": format!("{label}{dns_prefix}{dns_name}.{}.", names::DOMAIN),
                 "refresh": "500ms",
                 "resolver": resolver(),
             },

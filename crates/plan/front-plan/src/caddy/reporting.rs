@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::Edition;
 use crate::{Sites, request_log};
 
 const DEFAULT_PAGE: &str = include_str!("unavailable.html");
@@ -18,19 +17,33 @@ pub fn access_log_mark(host: &str) -> String {
     format!(r#""logger":"http.log.access.{host}""#)
 }
 
-/// A server's `logs`. Each site with a log of its own gets a logger with its name.
-pub(super) fn access_logs(sites: &Sites, port: u16, edition: Edition) -> Value {
+/// The host names with an access log of their own.
+fn logged_hosts(sites: &Sites) -> impl Iterator<Item = &String> {
     let logged = sites
         .hosts
         .iter()
         .filter(|(_, site)| site.options.access_log);
-    let mut names = BTreeMap::from_iter(logged.clone().map(|(host, _)| (host.clone(), host)));
-    // Caddy 2.6 compares the whole header; a recent one refuses a name with a port
-    if edition == Edition::Early && ![80, 443].contains(&port) {
-        names.extend(logged.map(|(host, _)| (format!("{host}:{port}"), host)));
-    }
+    logged.map(|(host, _)| host)
+}
+
+/// A server's `logs`. Each site with a log of its own gets a logger with its name.
+pub(super) fn access_logs(sites: &Sites) -> Value {
+    let names = BTreeMap::from_iter(logged_hosts(sites).map(|host| (host, host)));
     let others = (!sites.settings.access_log).then_some(ONLY_COUNTED);
     json!({"logger_names": names, "default_logger_name": others})
+}
+
+/// A server's first routes, which write the host names with a log in lower case. Caddy chooses the
+/// logger by the literal header `Host`, so a visitor could avoid the log with a capital letter.
+pub(super) fn access_log_routes(sites: &Sites) -> Vec<Value> {
+    let has_capital = json!({"Host": {"name": "host", "pattern": r"[A-Z][^:]*(:\d*)?$"}});
+    Vec::from_iter(logged_hosts(sites).map(|host| {
+        let with_port = format!("{host}{{http.regexp.host.1}}");
+        json!({
+            "match": [{"host": [host], "header_regexp": has_capital}],
+            "handle": [{"handler": "headers", "request": {"set": {"Host": [with_port]}}}],
+        })
+    }))
 }
 
 /// Caddy's `logging`.

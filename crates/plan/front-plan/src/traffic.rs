@@ -14,10 +14,14 @@ const MINUTE: u64 = 60;
 const HOUR: u64 = 3600;
 const HISTORY_MINUTES: usize = 240;
 
+/// The requests of this time before the start are recent too. They include the visits of a predecessor,
+/// so a site that fails stays known through a restart of fleetd.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+
 /// The counts of one front.
 #[derive(Default)]
 pub struct Counter {
-    /// When the counting began. Earlier lines only fill the history: a predecessor has counted them.
+    /// When the counting began. The totals leave out earlier lines, which a predecessor has counted.
     start: Duration,
     reader: Reader,
     /// The domains of each host name, a path before its prefixes.
@@ -64,11 +68,14 @@ impl Counter {
             return;
         };
         let is_new = entry.time >= self.start;
+        let is_recent = entry.time + RESTART_TIME >= self.start;
         let Some(counted) = self.find(&entry.target) else {
             return;
         };
         if is_new {
             counted.total += entry.counts;
+        }
+        if is_recent {
             counted.recent += entry.counts;
         }
         let minute = end_of_minute(entry.time.as_secs());
@@ -214,6 +221,8 @@ mod tests {
             request(&mut counter, minute * MINUTE * 1000, "shop.test/", 200, 1);
         }
         assert_eq!(totals(&counter)[1], [1, 0, 0]);
+        let recent = counter.take_recent().into_values();
+        assert_eq!(Vec::from_iter(recent.map(|it| it.requests)), [2]);
         let shape = |with_history: &[String], now| {
             let traffic = &counter.traffic(with_history, now)[SHOP];
             (traffic.last_hour.requests, traffic.history.len())

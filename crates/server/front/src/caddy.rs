@@ -257,7 +257,8 @@ pub fn definitions() -> Vec<Definition> {
 }
 
 /// Returns the unit file of the front. With `GOGC=400`, Go's garbage collector has a quarter of its
-/// usual work, which pays for the counting of requests. A busy Caddy needs about 20 MiB more.
+/// usual work, which offsets a part of the cost of the request log. A busy Caddy needs up to 30 MiB
+/// more than with 200.
 fn definition(caddy: &str) -> Definition {
     let guard = FRONT_GUARD.name;
     let text = format!(

@@ -11,7 +11,15 @@ use crate::support::{KEY_PREFIX, etcdctl, wait_until_moved};
 
 const ECHO: &str = "/mnt/shared/echo.py";
 const ABORTED: &str = "ConnectionAbortedError";
+const RESET: &str = "ConnectionResetError";
 const FLOATING: &str = "10.99.200.50";
+
+/// Aborts the connections of a server, and drops the resets, which a neighbor's queue might keep.
+const ABORT_SILENTLY: &str = "nft 'add table inet quiet
+    add chain inet quiet output { type filter hook output priority 0; }
+    add rule inet quiet output tcp sport 8402 drop'
+    ss --kill state established 'sport = 8402'
+    nft delete table inet quiet";
 
 /// Starts a unit that listens on `m3`, without `Port=`.
 fn start_server(cluster: &Cluster, name: &str, port: u16, options: &str) -> Result<()> {
@@ -45,8 +53,14 @@ fn state(client: &Machine, name: &str) -> Result<String> {
     client.read(["cat", &format!("/root/{name}")])
 }
 
-fn wait_until_aborted(client: &Machine, name: &str) -> Result<()> {
-    wait_for_text(&[ABORTED], || state(client, name)).map(drop)
+fn wait_until(error: &str, client: &Machine, name: &str) -> Result<()> {
+    wait_for_text(&[error], || state(client, name)).map(drop)
+}
+
+/// Probes as fleetd does. The answers have arrived when a later connection to the server is open.
+fn probe_all(client: &Machine, address: &str, port: u16) -> Result<()> {
+    client.read(["fleetd", "end-connections", "\"probeAll\""])?;
+    connect(client, "later", address, port)
 }
 
 fn ensure_open(client: &Machine, names: &[&str]) -> Result<()> {
@@ -98,18 +112,17 @@ fn only_connections_to_superseded_copies_end() -> Result<()> {
         ensure_open(client, &["plain", "pinned", "foreign"])?;
 
         server.kill()?;
-        wait_until_aborted(client, "plain")?;
+        wait_until(ABORTED, client, "plain")?;
         ensure_open(client, &["pinned", "foreign"])?;
         let logged = "ended the connections to a superseded copy unit=plain.service count=1";
         wait_for_text(&[logged], || client.journal("fleet.service"))?;
 
-        // The next boot knows no old connection. The client's fleetd is late, and finds a new one too.
-        client.freeze("fleetd")?;
+        // the next boot knows no old connection
         server.boot()?;
         connect(client, "new", &address, 8402)?;
-        client.thaw("fleetd")?;
-        wait_until_aborted(client, "pinned")?;
-        ensure_open(client, &["new", "foreign"])
+        wait_until(RESET, client, "pinned")?;
+        probe_all(client, &address, 8402)?;
+        ensure_open(client, &["new"])
     })
 }
 
@@ -121,19 +134,45 @@ fn only_the_old_connections_to_an_address_end() -> Result<()> {
         connect(client, "old", FLOATING, 8401)?;
         wait_for_text(&[FLOATING], || recorded_servers(cluster))?;
         server.kill()?;
-        wait_until_aborted(client, "old")?;
-
-        // a fleetd that has forgotten its work repeats it
+        wait_until(RESET, client, "old")?;
         connect(client, "new", FLOATING, 8401)?;
-        client.read([
-            "sh",
-            "-ec",
-            "rm /run/fleet/superseded.json; systemctl restart fleet",
-        ])?;
-        wait_for_text(&[FLOATING], || {
-            client.read(["cat", "/run/fleet/superseded.json"])
-        })?;
+        probe_all(client, FLOATING, 8401)?;
         ensure_open(client, &["new"])
+    })
+}
+
+#[test]
+fn a_client_learns_of_a_close_that_an_outage_has_swallowed() -> Result<()> {
+    with_default_settings(Lab::unique("lost-close")?, |cluster| {
+        let [client, server] = install_echo(cluster)?;
+        cluster.fleetctl("cluster network enable")?;
+        start_server(
+            cluster,
+            "pinned",
+            8402,
+            &format!("MachineID={}", server.id()),
+        )?;
+        let private = server.read([
+            "sh",
+            "-c",
+            "ip -4 -o address show fleet0 | grep -oP 'inet \\K[0-9.]+'",
+        ])?;
+        for (name, away) in [("client-away", client), ("server-away", server)] {
+            connect(client, name, &private, 8402)?;
+            away.cut()?;
+            let other = cluster.machine("m2")?;
+            wait_for_text(&["2"], || {
+                other.read(["sh", "-c", "fleetctl list-machines --no-legend | wc -l"])
+            })?;
+            let abort = server.read(["sh", "-ec", ABORT_SILENTLY])?;
+            ensure!(abort.contains(":8402"), "{abort}");
+            ensure_open(client, &[name])?;
+            away.heal()?;
+            wait_until(RESET, client, name)?;
+            cluster.wait_for_members(3)?;
+            cluster.wait_for_votes()?;
+        }
+        Ok(())
     })
 }
 

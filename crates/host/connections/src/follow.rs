@@ -1,71 +1,77 @@
-//! Ends the connections to each peer that the leader lists, once.
+//! Carries out each measure that the leader lists, and probes after an outage of this machine.
 //!
-//! A repetition could hit a later user of the peer's address. A file therefore has the peers that
-//! are done, for the next fleetd of this boot.
+//! Connections end only once: a repetition could hit a later user of the address. A file therefore has
+//! the steps that are done, for the next fleetd of this boot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use model::condition::{Condition, Subject};
-use model::superseded::{Absence, Peer};
+use model::superseded::{Absence, Measure};
 use network::Connection;
-use os::program::{Task, own_program};
 use os::state_file::StateFile;
-use records::{Backoff, OwnConditions};
+use parking_lot::Mutex;
+use records::{Backoff, Membership, OwnConditions};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::task;
 
 const DONE_FILE: &str = "/run/fleet/superseded.json";
 
 /// A client that loses its connection looks the name up again, and must not get a cached answer.
 const NAME_CACHE: Duration = Duration::from_secs(model::names::TTL_SECONDS as u64);
 
-const TASK_TIMEOUT: Duration = Duration::from_secs(30);
+/// When a measure is tried that the peer's answer decides. A tunnel to the peer may come up late.
+const ROUNDS: [Duration; 3] = [NAME_CACHE, Duration::from_secs(8), Duration::from_secs(40)];
+
+/// Long enough for two lost packets.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// The most peers on one command line.
-const PEERS_PER_TASK: usize = 1000;
+/// A measure, the time of its entry, and how long after its appearance it is due.
+type Step = (Measure, Duration, Duration);
 
-/// A peer, and the beginning of the absence in which it was superseded.
-type Listed = (Duration, Peer);
-
-pub(crate) async fn end_superseded(
+pub(crate) async fn follow_list(
     conditions: &OwnConditions,
     mut entries: watch::Receiver<BTreeMap<String, Absence>>,
 ) -> Infallible {
-    if !Connection::can_be_ended() {
-        let reason = "its kernel cannot end connections; use one with CONFIG_INET_DIAG_DESTROY";
-        conditions.set(Subject::Connections, Condition::unknown(reason));
-        return std::future::pending().await;
-    }
-    let file = StateFile::<BTreeSet<Listed>>::private(DONE_FILE);
+    let lack = "its kernel cannot end connections; use one with CONFIG_INET_DIAG_DESTROY";
+    let lack = (!Connection::can_be_ended()).then_some(lack);
+    let file = StateFile::<BTreeSet<Step>>::private(DONE_FILE);
     let mut done = file.get().unwrap_or_default();
     let mut backoff = Backoff::new(NAME_CACHE, MAX_RETRY_PAUSE);
-    // the listed peers that are not done, and when each is due
-    let mut waiting: BTreeMap<Listed, Instant> = BTreeMap::new();
+    // the listed steps that are not done, and when each is due
+    let mut waiting: BTreeMap<Step, Instant> = BTreeMap::new();
     loop {
-        let (listed, now) = (peers(&entries.borrow_and_update()), Instant::now());
-        let due_at = |peer| *waiting.get(peer).unwrap_or(&(now + NAME_CACHE));
+        let (mut listed, now) = (steps(&entries.borrow_and_update()), Instant::now());
+        listed.retain(|(measure, ..)| lack.is_none() || matches!(measure, Measure::Probe(_)));
+        let due_at = |step: &Step| *waiting.get(step).unwrap_or(&(now + step.2));
         waiting = listed
             .difference(&done)
             .map(|it| (it.clone(), due_at(it)))
             .collect();
         let due = waiting.iter().filter(|(_, time)| **time <= now);
-        let due = BTreeSet::from_iter(due.map(|(peer, _)| peer.clone()));
-        if let Err(error) = end(&due).await {
+        let due = BTreeSet::from_iter(due.map(|(step, _)| step.clone()));
+        if let Err(error) = carry_out(&due).await {
             tracing::warn!(%error, "cannot end the connections to superseded units; retrying");
             let reason = format!("it has failed to end connections: {error}");
             conditions.set(Subject::Connections, Condition::unknown(reason));
             backoff.wait().await;
             continue;
         }
-        conditions.remove(&Subject::Connections);
+        match lack {
+            Some(reason) => conditions.set(Subject::Connections, Condition::unknown(reason)),
+            None => conditions.remove(&Subject::Connections),
+        }
         backoff.reset();
         let now_done = &(&done & &listed) | &due;
         if done != now_done {
-            // without the file, a restart of fleetd ends the connections to these peers again
+            // without the file, a restart of fleetd repeats these steps
             _ = file.write(&now_done);
             done = now_done;
         }
@@ -78,29 +84,64 @@ pub(crate) async fn end_superseded(
     }
 }
 
-fn peers(entries: &BTreeMap<String, Absence>) -> BTreeSet<Listed> {
+fn steps(entries: &BTreeMap<String, Absence>) -> BTreeSet<Step> {
     let mut listed = BTreeSet::new();
     for absence in entries.values() {
-        listed.extend(absence.peers.iter().map(|it| (absence.since, it.clone())));
+        for measure in &absence.measures {
+            let rounds = if matches!(measure, Measure::End(..)) {
+                &ROUNDS[..1]
+            } else {
+                &ROUNDS
+            };
+            listed.extend(
+                rounds
+                    .iter()
+                    .map(|delay| (measure.clone(), absence.since, *delay)),
+            );
+        }
     }
     listed
 }
 
-/// Runs the task: fleetd itself may neither end connections nor enter the namespaces of containers.
-async fn end(peers: &BTreeSet<Listed>) -> io::Result<()> {
-    for batch in Vec::from_iter(peers).chunks(PEERS_PER_TASK) {
-        let (program, mut arguments) = (own_program().display().to_string(), Vec::new());
-        for (_, peer) in batch {
-            arguments.push(serde_json::to_string(peer)?);
-        }
-        let mut line = vec![&*program, crate::COMMAND];
-        line.extend(arguments.iter().map(String::as_str));
-        let task = Task::new("End the connections to superseded units", &line);
-        let task = task.properties(["DefaultDependencies=no"]);
-        let output = task.start()?.wait(TASK_TIMEOUT).await?.checked()?;
-        for (count, unit) in output.lines().filter_map(|line| line.split_once(' ')) {
-            tracing::info!(%unit, %count, "ended the connections to a superseded copy");
+/// Runs the steps, except those that spare a server which answers. The others do not wait for that test.
+async fn carry_out(steps: &BTreeSet<Step>) -> io::Result<()> {
+    let (mut certain, mut tests) = (BTreeSet::new(), Vec::new());
+    for (measure, ..) in steps {
+        if let Measure::EndIfUnreachable(socket, _) = measure {
+            tests.push(async move {
+                let answer = timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await;
+                (!matches!(answer, Ok(Ok(_)))).then(|| measure.clone())
+            });
+        } else {
+            certain.insert(measure.clone());
         }
     }
-    Ok(())
+    task::run(&certain).await?;
+    task::run(&join_all(tests).await.into_iter().flatten().collect()).await
+}
+
+/// Probes all connections whenever this machine has been without its lease: their servers may have closed
+/// them meanwhile. `last_renewal` outlasts a membership.
+pub(crate) async fn probe_after_outages(
+    membership: &Membership,
+    last_renewal: &Mutex<Option<Instant>>,
+) -> Infallible {
+    let (mut renewals, mut rounds) = (membership.renewals(), Vec::new());
+    loop {
+        let renewal = *renewals.borrow_and_update();
+        let previous = last_renewal.lock().replace(renewal);
+        if previous
+            .is_some_and(|it| renewal.saturating_duration_since(it) > membership.exclusive_for())
+        {
+            rounds = ROUNDS.map(|delay| Instant::now() + delay).into();
+        }
+        if rounds.first().is_some_and(|time| *time <= Instant::now()) {
+            rounds.remove(0);
+            if let Err(error) = task::run(&[Measure::ProbeAll].into()).await {
+                tracing::warn!(%error, "cannot probe the connections of this machine");
+            }
+        }
+        // cannot fail: the membership has the sender
+        _ = renewals.changed().await;
+    }
 }

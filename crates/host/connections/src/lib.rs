@@ -4,8 +4,8 @@
 //! | module | runs in | |
 //! |---|---|---|
 //! | `publish` | fleetd | records where the units of this machine listen |
-//! | `follow` | fleetd | starts a task for each new entry of the leader's list |
-//! | `task` | that task | ends the connections in all network namespaces |
+//! | `follow` | fleetd | decides when a task is due |
+//! | `task` | that task | ends and probes the connections in all network namespaces |
 
 mod follow;
 mod publish;
@@ -16,24 +16,34 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use model::superseded::{Absence, SUPPORTED};
+use parking_lot::Mutex;
 use records::{Membership, Registry};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use publish::ThisMachine;
 pub use task::{COMMAND, end_connections};
 
-/// What this crate needs of a machine.
+/// The work of this crate on one machine.
 #[derive(Clone)]
 pub struct Connections {
-    /// The cluster's records.
-    pub registry: Registry,
-    /// The units and addresses of the machine.
-    pub machine: Arc<dyn ThisMachine>,
-    /// The directory that has a file for each unit of the cluster.
-    pub receipts: PathBuf,
+    registry: Registry,
+    machine: Arc<dyn ThisMachine>,
+    receipts: PathBuf,
+    last_renewal: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Connections {
+    /// `receipts` is the directory that has a file for each unit of the cluster.
+    pub fn new(registry: Registry, machine: Arc<dyn ThisMachine>, receipts: PathBuf) -> Self {
+        Connections {
+            registry,
+            machine,
+            receipts,
+            last_renewal: Arc::default(),
+        }
+    }
+
     /// Works for as long as one registration of the machine lasts.
     #[boxed::future]
     pub async fn run(&self, membership: Membership) -> Infallible {
@@ -60,7 +70,8 @@ impl Connections {
         tokio::select! {
             never = forward => never,
             never = publish => never,
-            never = follow::end_superseded(self.registry.own_conditions(), entries.subscribe()) => never,
+            never = follow::follow_list(self.registry.own_conditions(), entries.subscribe()) => never,
+            never = follow::probe_after_outages(&membership, &self.last_renewal) => never,
         }
     }
 }

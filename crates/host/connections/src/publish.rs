@@ -41,7 +41,7 @@ pub trait ThisMachine: Send + Sync {
 
 impl Connections {
     pub(crate) async fn publish_servers(&self, membership: &Membership) -> Infallible {
-        let (booted, mut listeners) = (boot_start(), Listeners::default());
+        let mut listeners = Listeners::default();
         let mut conditions = self.registry.own_conditions().subscribe();
         let (mut published, mut pause) = (None, FIRST_PAUSE);
         loop {
@@ -50,7 +50,6 @@ impl Connections {
             _ = listeners.scan(&self.receipts).await;
             let machine = self.machine.machine();
             let servers = Servers {
-                booted,
                 sets_ttl: !machine.early_expiry,
                 addresses: machine.all_addresses().collect(),
                 floating: self.machine.floating_addresses(),
@@ -112,19 +111,4 @@ async fn servers(
         }
     }
     servers
-}
-
-/// Returns when systemd started, since the Unix epoch. Unlike the kernel's uptime, that is also right
-/// in a container. Zero if it is unknown: no connection is older.
-fn boot_start() -> Duration {
-    let age = || {
-        let stat = std::fs::read_to_string("/proc/1/stat").ok()?;
-        // the 20th field after the name is the start, in hundredths of a second
-        let field = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?;
-        let started = Duration::from_millis(field.parse().ok()?) * 10;
-        os::time::boot_time().checked_sub(started)
-    };
-    age().map_or(Duration::ZERO, |age| {
-        os::time::unix_time().saturating_sub(age)
-    })
 }

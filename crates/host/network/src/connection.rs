@@ -1,23 +1,21 @@
-//! Lists and ends the TCP connections of this thread's network namespace, with sock_diag(7).
+//! Lists, ends and probes the TCP connections of this thread's network namespace.
 //!
-//! `ss --kill` makes the same call. But it cannot select by the time of the last packet, and it
-//! succeeds on a kernel that ends nothing.
+//! `ss --kill` makes the same call of sock_diag(7), but succeeds on a kernel that ends nothing.
 
 use std::io;
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
 
 use address::netlink::request;
 use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NetlinkDeserializable, NetlinkHeader};
 use network_plan::Protocol;
-use nix::libc::{AF_INET, AF_INET6, ENOENT, EOPNOTSUPP, ESTALE};
+use nix::libc::{AF_INET, AF_INET6, ENOENT, EOPNOTSUPP, ESTALE, IPPROTO_RAW};
 use nix::sys::socket::SockProtocol;
+use socket2::{Domain, Socket, Type};
 
-use crate::sockets::{Request, SocketId, TCP_ESTABLISHED, address_at, attribute};
+use crate::sockets::{Request, SocketId, TCP_ESTABLISHED, address_at};
 
 /// From `linux/sock_diag.h`, `linux/inet_diag.h` and `net/tcp_states.h`.
 const SOCK_DESTROY: u16 = 21;
-const INET_DIAG_INFO: u16 = 2;
 const TCP_SYN_SENT: u32 = 2;
 const TCP_FIN_WAIT1: u32 = 4;
 const TCP_FIN_WAIT2: u32 = 5;
@@ -35,9 +33,8 @@ const WAITING: u32 = 1 << TCP_ESTABLISHED
 pub struct Connection {
     /// The far end. An IPv4 address is never mapped to IPv6.
     pub remote: SocketAddr,
-    /// The time since the last packet arrived; none while the connection is being opened, and once
-    /// the kernel only awaits its end.
-    pub silence: Option<Duration>,
+    local: SocketAddr,
+    is_opening: bool,
     family: i32,
     id: SocketId,
 }
@@ -50,10 +47,7 @@ impl Connection {
     pub fn list() -> io::Result<Vec<Connection>> {
         let mut all = Vec::new();
         for family in [AF_INET, AF_INET6] {
-            let query = Request {
-                extensions: 1 << (INET_DIAG_INFO - 1),
-                ..Request::list(family, Protocol::Tcp, WAITING)
-            };
+            let query = Request::list(family, Protocol::Tcp, WAITING);
             all.extend(request::<Connection>(
                 SockProtocol::NetlinkSockDiag,
                 query,
@@ -69,6 +63,27 @@ impl Connection {
     /// The kernel cannot do it, or the process may not.
     pub fn end(&self) -> io::Result<()> {
         destroy(self.family, self.id)
+    }
+
+    /// Makes the connection send an acknowledgement, which a peer that has forgotten it answers with a
+    /// reset. TCP sends one for each segment outside of its window, so this hands it such a segment. CTDB
+    /// calls that a tickle. It needs `CAP_NET_RAW`.
+    ///
+    /// # Errors
+    /// The process may not, or the local address is gone.
+    pub fn probe(&self) -> io::Result<()> {
+        if self.is_opening {
+            return Ok(());
+        }
+        let socket = Socket::new(
+            Domain::for_address(self.local),
+            Type::RAW,
+            Some(IPPROTO_RAW.into()),
+        )?;
+        let to = SocketAddr::new(self.local.ip(), 0);
+        socket
+            .send_to(&stray_packet(self.remote, self.local), &to.into())
+            .map(drop)
     }
 
     /// Whether the kernel can [end](Self::end) connections. This needs no privilege, because the
@@ -100,18 +115,53 @@ impl NetlinkDeserializable for Connection {
     }
 }
 
-/// Reads `struct inet_diag_msg`, whose socket ID begins at offset 4, and `struct tcp_info`. That has
-/// the milliseconds since the last data at offset 52, and since the last acknowledgement at 56.
+/// Reads `struct inet_diag_msg`, whose socket ID begins at offset 4.
 fn parse(payload: &[u8]) -> Option<Connection> {
-    let (message, attributes) = payload.split_at_checked(72)?;
-    let info = attribute(attributes, INET_DIAG_INFO);
-    let field = |offset| Some(u32::from_ne_bytes(*info.get(offset..)?.first_chunk()?));
-    let millis = field(52).min(field(56));
-    let millis = millis.filter(|_| u32::from(message[1]) != TCP_SYN_SENT);
+    let message = payload.get(..72)?;
     Some(Connection {
         remote: address_at(message, 24, 6)?,
-        silence: millis.map(|millis| Duration::from_millis(millis.into())),
+        local: address_at(message, 8, 4)?,
+        is_opening: u32::from(message[1]) == TCP_SYN_SENT,
         family: message[0].into(),
         id: *message[4..].first_chunk()?,
+    })
+}
+
+/// Returns an IP packet with an empty TCP segment, whose sequence numbers are 0.
+fn stray_packet(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
+    const TCP: u8 = 6;
+    const LENGTH: u8 = 20;
+    const HOP_LIMIT: u8 = 64;
+    const ACK: u8 = 0x10;
+    let octets = |ip| match ip {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
+    let addresses = [octets(from.ip()), octets(to.ip())].concat();
+    let mut segment = [0; LENGTH as usize];
+    segment[..2].copy_from_slice(&from.port().to_be_bytes());
+    segment[2..4].copy_from_slice(&to.port().to_be_bytes());
+    // the length of the header in words of 32 bits, and the flags
+    segment[12..14].copy_from_slice(&[(LENGTH / 4) << 4, ACK]);
+    let sum = checksum(&[&addresses, &[0, TCP, 0, LENGTH][..], &segment].concat());
+    segment[16..18].copy_from_slice(&sum.to_be_bytes());
+    // the kernel fills in the length and the checksum of an IPv4 header
+    let header: &[u8] = match from {
+        SocketAddr::V4(_) => &[0x45, 0, 0, 0, 0, 0, 0, 0, HOP_LIMIT, TCP, 0, 0],
+        SocketAddr::V6(_) => &[0x60, 0, 0, 0, 0, LENGTH, TCP, HOP_LIMIT],
+    };
+    [header, &addresses, &segment].concat()
+}
+
+/// The checksum of RFC 1071, for an even number of bytes.
+fn checksum(bytes: &[u8]) -> u16 {
+    let words = bytes
+        .as_chunks()
+        .0
+        .iter()
+        .map(|word| u16::from_be_bytes(*word));
+    !words.fold(0, |sum: u16, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
     })
 }

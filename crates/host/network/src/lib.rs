@@ -14,7 +14,7 @@
 //! | `packet_filter` | collects the input of the filter |
 //! | `container_rules` | restores podman's rules after a reload of the firewall |
 //! | `listeners`, `sockets` | who listens on the machine |
-//! | `connection` | lists and ends TCP connections |
+//! | `connection` | lists, ends and probes TCP connections |
 //! | `wireguard`, `nftables` | drive wg(8) and nft(8) |
 //! | `echo` | the probes of the paths |
 

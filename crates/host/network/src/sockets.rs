@@ -63,8 +63,6 @@ pub(crate) struct Request {
     pub(crate) message_type: u16,
     pub(crate) family: i32,
     pub(crate) protocol: Protocol,
-    /// A mask of the wanted attributes.
-    pub(crate) extensions: u8,
     /// A mask of the wanted states.
     pub(crate) states: u32,
     pub(crate) id: SocketId,
@@ -76,7 +74,6 @@ impl Request {
             message_type: SOCK_DIAG_BY_FAMILY,
             family,
             protocol,
-            extensions: 0,
             states,
             id: [0; _],
         }
@@ -98,7 +95,6 @@ impl NetlinkSerializable for Request {
             Protocol::Udp => IPPROTO_UDP,
         };
         buffer[..2].copy_from_slice(&[self.family, protocol].map(|number| number.to_le_bytes()[0]));
-        buffer[2] = self.extensions;
         buffer[4..8].copy_from_slice(&self.states.to_ne_bytes());
         buffer[8..].copy_from_slice(&self.id);
     }

@@ -2,7 +2,7 @@
 
 use model::address::address_service;
 use model::fence::Claim;
-use model::superseded::{Peer, Servers};
+use model::superseded::{Measure, Servers};
 use model::{Health, HealthStatus, Machine, RecordChange};
 use scheduler::supersede;
 use test_cluster::{TestCluster, machine_id, unit};
@@ -74,7 +74,6 @@ fn boots(test: &mut TestCluster, id: &str, addresses: &[&str]) {
         ..test.cluster.machines[id].clone()
     };
     let servers = Servers {
-        booted: now,
         addresses: machine.own_addresses.clone(),
         ..Servers::default()
     };
@@ -88,7 +87,7 @@ fn servers_of<'a>(test: &'a mut TestCluster, id: &str) -> &'a mut Servers {
     test.cluster.servers.get_mut(&boot).unwrap()
 }
 
-/// Writes the plan, and prints the peers that are listed then.
+/// Writes the plan, and prints the measures that are listed then.
 fn listed(test: &mut TestCluster) -> String {
     let plan = supersede(&test.cluster, test.context.now);
     let mut lines = Vec::new();
@@ -102,7 +101,7 @@ fn listed(test: &mut TestCluster) -> String {
     let again = supersede(&test.cluster, test.context.now);
     assert!(again.entries.is_empty() && again.obsolete.is_empty());
     for absence in test.cluster.superseded.values() {
-        lines.extend(absence.peers.iter().map(describe));
+        lines.extend(absence.measures.iter().map(describe));
     }
     if test.cluster.superseded.is_empty() {
         lines.push("machines do not record their servers".to_owned());
@@ -113,11 +112,13 @@ fn listed(test: &mut TestCluster) -> String {
     lines.join("\n") + "\n"
 }
 
-fn describe(peer: &Peer) -> String {
-    let port = peer.port.map(|port| format!(" port {port}"));
-    let reuse = peer
-        .reused_since
-        .map(|time| format!(", if silent since {time:?}"));
-    let (port, reuse) = (port.unwrap_or_default(), reuse.unwrap_or_default());
-    format!("end {}{port} of {}{reuse}", peer.ip, peer.unit)
+fn describe(measure: &Measure) -> String {
+    match measure {
+        Measure::End(socket, unit) => format!("end {socket} of {unit}"),
+        Measure::EndIfUnreachable(socket, unit) => {
+            format!("end {socket} of {unit}, unless it answers")
+        }
+        Measure::Probe(ip) => format!("probe {ip}"),
+        Measure::ProbeAll => unreachable!(),
+    }
 }

@@ -23,15 +23,12 @@ impl Daemon {
         receipts: PathBuf,
         network: watch::Receiver<Option<NetworkState>>,
     ) {
-        let connections = Connections {
-            registry: self.registry.clone(),
-            machine: Arc::new(Sources {
-                agent: self.agent.clone(),
-                registration: self.registration.subscribe(),
-                network,
-            }),
-            receipts,
+        let sources = Sources {
+            agent: self.agent.clone(),
+            registration: self.registration.subscribe(),
+            network,
         };
+        let connections = Connections::new(self.registry.clone(), Arc::new(sources), receipts);
         let memberships = self.memberships.clone();
         let run = move || run(connections.clone(), memberships.clone());
         self.components.agent.spawn_supervised("connections", run);

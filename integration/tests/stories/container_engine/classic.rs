@@ -78,6 +78,15 @@ fn is_entered_and_has_the_names(cluster: &Cluster) -> Result<()> {
 
 fn is_paused_and_fails_over(cluster: &Cluster, holder: &Machine) -> Result<()> {
     cluster.wait_for_votes()?;
+    // a replica that is two seconds old must have the latest start
+    let old = [
+        "find",
+        "/var/lib/ledger/starts",
+        "!",
+        "-newermt",
+        "3 seconds ago",
+    ];
+    wait_for_text(&["starts"], || holder.read(old))?;
     cluster.wait_for_replicas("ledger")?;
     holder.cut()?;
     let events = "cat /sys/fs/cgroup/system.slice/docker-*.scope/fleet-paused/cgroup.events";

@@ -32,12 +32,14 @@ const OWN_REQUEST: &str = "Fleet-Front";
 
 /// Which features the installed Caddy has. Caddy refuses a configuration with a field that it does
 /// not know.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
     /// Caddy 2.6 and 2.7, and one whose version is unknown.
     Early,
     /// From 2.8 on, it keeps WebSockets through a reload, and finds the client behind a balancer.
     Recent,
+    /// From 2.11.2 on, it also keeps the body of a request that an instance has refused.
+    KeepingBodies,
 }
 
 /// What a site gives Caddy to parse, and Caddy may refuse.
@@ -52,20 +54,23 @@ pub enum Part {
 impl Edition {
     /// Determines the edition from the output of `caddy version`.
     pub fn of(version: &str) -> Edition {
-        let mut numbers = version
+        let numbers = version
             .trim_start_matches('v')
-            .split('.')
-            .map(|number| number.parse::<u32>().ok());
-        if (numbers.next().flatten(), numbers.next().flatten()) >= (Some(2), Some(8)) {
-            Edition::Recent
-        } else {
-            Edition::Early
+            .split(|c: char| !c.is_ascii_digit());
+        match Vec::from_iter(
+            numbers
+                .take(3)
+                .map_while(|number| number.parse::<u32>().ok()),
+        ) {
+            numbers if numbers[..] >= [2, 11, 2][..] => Edition::KeepingBodies,
+            numbers if numbers[..] >= [2, 8][..] => Edition::Recent,
+            _ => Edition::Early,
         }
     }
 
     /// Lets the WebSockets of a proxy outlast a reload, if this Caddy can do that.
     pub(crate) fn keep_streams(self, proxy: &mut Value) {
-        if self == Edition::Recent && proxy["stream_close_delay"].is_null() {
+        if self >= Edition::Recent && proxy["stream_close_delay"].is_null() {
             proxy["stream_close_delay"] = json!("168h");
         }
     }
@@ -156,7 +161,7 @@ impl Server<'_> {
             "errors": reporting::error_pages(self.sites),
             "tls_connection_policies": self.tls,
         });
-        if self.edition == Edition::Recent && !settings.trusted_proxies.is_empty() {
+        if self.edition >= Edition::Recent && !settings.trusted_proxies.is_empty() {
             server["trusted_proxies"] =
                 json!({"source": "static", "ranges": settings.trusted_proxies});
             // read X-Forwarded-For from its end, because a client can forge the beginning

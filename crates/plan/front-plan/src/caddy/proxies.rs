@@ -66,12 +66,15 @@ impl Proxies<'_> {
         // 2.11.2, Caddy closes the body when an instance refuses the connection.
         let is_small = json!({"header_regexp": {"Content-Length": {"pattern": r"^[1-9]\d{0,4}$"}}});
         let read_body = json!({"handler": "vars", "body": "{http.request.body}"});
+        // the placeholder hides errors, so that a body beyond a site's limit gets 502 instead of 413
+        let keep_body = (self.edition < Edition::KeepingBodies)
+            .then(|| json!({"match": [is_small], "handle": [read_body]}));
         let routes = [
-            json!({"match": [is_small], "handle": [read_body]}),
             json!({"match": [wants_events], "handle": [self.last_stage(&unprobed)]}),
             json!({"match": has_idempotency_key, "handle": [last]}),
             json!({"handle": [self.first_stages(&last)]}),
         ];
+        let routes = Vec::from_iter(keep_body.into_iter().chain(routes));
         json!({"handler": "subroute", "routes": routes})
     }
 
@@ -141,7 +144,7 @@ impl Proxies<'_> {
         let mut stage = either(&is_first_turn, std::slice::from_ref(&proxy), &proxy);
         let cause = match self.edition {
             Edition::Early => "an instance has got the request, and has sent no valid response",
-            Edition::Recent => ERROR,
+            Edition::Recent | Edition::KeepingBodies => ERROR,
         };
         let failure =
             json!({"handler": "error", "status_code": "{http.error.status_code}", "error": cause});

@@ -1,11 +1,12 @@
 //! Records where the units of this machine listen.
 //!
 //! The sockets come from the kernel: a unit need not declare its ports, and may declare one that another
-//! program serves. `Port=` decides only about containers whose unit is unknown, as with Compose.
+//! program serves. `Port=` decides only about containers whose unit is unknown, as with Compose, and
+//! about ports without a socket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -14,7 +15,6 @@ use model::{Machine, UnitState};
 use network::Listeners;
 use network_plan::{Listener, Owner, Protocol};
 use records::Membership;
-use tokio::sync::OnceCell;
 use tokio::time::sleep;
 use unitfile::UnitName;
 
@@ -81,34 +81,44 @@ async fn servers(
     listeners: BTreeSet<Listener>,
     machine: &dyn ThisMachine,
 ) -> BTreeMap<UnitName, Server> {
-    let (states, declared_ports) = (machine.states(), OnceCell::new());
+    let states = machine.states();
+    let listeners = Vec::from_iter(
+        listeners
+            .into_iter()
+            .filter(|it| it.protocol == Protocol::Tcp),
+    );
+    let (mut owned, mut anonymous) = (Vec::new(), Vec::new());
+    for Listener { address, owner, .. } in &listeners {
+        if let Owner::Unit(name) = owner
+            && !address.ip().is_loopback()
+        {
+            match states.get_key_value(name.as_str()) {
+                Some((unit, _)) => owned.push((unit.clone(), *address)),
+                None => anonymous.push(*address),
+            }
+        }
+    }
+    // podman may publish a port through its firewall rules alone
+    if !anonymous.is_empty() || machine.machine().podman.is_some() {
+        for (port, unit) in machine.declared_ports().await {
+            let is_free = listeners.iter().all(|it| it.address.port() != port);
+            let everywhere = is_free.then_some((Ipv6Addr::UNSPECIFIED, port).into());
+            let sockets = anonymous.iter().copied().filter(|it| it.port() == port);
+            owned.extend(
+                sockets
+                    .chain(everywhere)
+                    .map(|socket| (unit.clone(), socket)),
+            );
+        }
+    }
     let mut servers: BTreeMap<UnitName, Server> = BTreeMap::new();
-    for Listener {
-        protocol,
-        address,
-        owner,
-    } in listeners
-    {
-        let Owner::Unit(owner) = owner else { continue };
-        if protocol != Protocol::Tcp || address.ip().is_loopback() {
-            continue;
-        }
-        let mut found = states.get_key_value(owner.as_str());
-        // the owner is an engine, or a container whose unit is unknown
-        if found.is_none() {
-            let ports = declared_ports
-                .get_or_init(|| machine.declared_ports())
-                .await;
-            found = ports
-                .get(&address.port())
-                .and_then(|it| states.get_key_value(it));
-        }
-        if let Some((unit, state)) = found {
-            let server = servers.entry(unit.clone()).or_default();
-            server.sockets.insert(address);
-            let names = state.health.iter().flat_map(|health| &health.names);
-            server.names.extend(names.cloned());
-        }
+    for (unit, socket) in owned {
+        let health = states.get(&unit).and_then(|state| state.health.as_ref());
+        let server = servers.entry(unit).or_default();
+        server.sockets.insert(socket);
+        server
+            .names
+            .extend(health.into_iter().flat_map(|it| it.names.iter().cloned()));
     }
     servers
 }

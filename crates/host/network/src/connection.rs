@@ -21,6 +21,9 @@ const TCP_FIN_WAIT1: u32 = 4;
 const TCP_FIN_WAIT2: u32 = 5;
 const TCP_CLOSE_WAIT: u32 = 8;
 
+/// Half of the space of sequence numbers.
+const HALF: u32 = 1 << 31;
+
 /// The states in which a program can wait for its peer.
 const WAITING: u32 = 1 << TCP_ESTABLISHED
     | 1 << TCP_SYN_SENT
@@ -81,9 +84,11 @@ impl Connection {
             Some(IPPROTO_RAW.into()),
         )?;
         let to = SocketAddr::new(self.local.ip(), 0);
-        socket
-            .send_to(&stray_packet(self.remote, self.local), &to.into())
-            .map(drop)
+        // connection tracking takes a segment for valid only if both its numbers are behind the window
+        for numbers in [[0, 0], [0, HALF], [HALF, 0], [HALF, HALF]] {
+            socket.send_to(&stray_packet(self.remote, self.local, numbers), &to.into())?;
+        }
+        Ok(())
     }
 
     /// Whether the kernel can [end](Self::end) connections. This needs no privilege, because the
@@ -127,8 +132,9 @@ fn parse(payload: &[u8]) -> Option<Connection> {
     })
 }
 
-/// Returns an IP packet with an empty TCP segment, whose sequence numbers are 0.
-fn stray_packet(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
+/// Returns an IP packet with an empty TCP segment. `numbers` are its sequence number and its
+/// acknowledgement.
+fn stray_packet(from: SocketAddr, to: SocketAddr, numbers: [u32; 2]) -> Vec<u8> {
     const TCP: u8 = 6;
     const LENGTH: u8 = 20;
     const HOP_LIMIT: u8 = 64;
@@ -141,6 +147,7 @@ fn stray_packet(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
     let mut segment = [0; LENGTH as usize];
     segment[..2].copy_from_slice(&from.port().to_be_bytes());
     segment[2..4].copy_from_slice(&to.port().to_be_bytes());
+    segment[4..12].copy_from_slice(numbers.map(u32::to_be_bytes).as_flattened());
     // the length of the header in words of 32 bits, and the flags
     segment[12..14].copy_from_slice(&[(LENGTH / 4) << 4, ACK]);
     let sum = checksum(&[&addresses, &[0, TCP, 0, LENGTH][..], &segment].concat());

@@ -139,8 +139,17 @@ mod tests {
         let warns = |before: Option<u16>, status| {
             let before = before.map(|status| Visit {
                 status: Some(status),
+                ..Visit::default()
             });
-            turned_into_error(&DomainStatus::default(), before.as_ref(), Visit { status }).is_some()
+            turned_into_error(
+                &DomainStatus::default(),
+                before.as_ref(),
+                Visit {
+                    status,
+                    ..Visit::default()
+                },
+            )
+            .is_some()
         };
         assert!(
             warns(Some(200), Some(400))

@@ -131,7 +131,7 @@ fn server_errors(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Opti
     };
     let journal = format!("see \"fleetctl journal {}\"", launched.first()?.name);
     let message = format!(
-        "{domain} mostly answers with server errors: {evidence}; {}.",
+        "{domain} fails most requests: {evidence}; {}.",
         cause.unwrap_or(journal)
     );
     Some(

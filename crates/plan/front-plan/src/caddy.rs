@@ -145,6 +145,7 @@ impl Server<'_> {
         let settings = &self.sites.settings;
         let routes = reporting::access_log_routes(self.sites)
             .into_iter()
+            .chain([crate::request_log::mark_streams()])
             .chain(challenge(self.sites))
             .chain(self.hosts())
             .chain([health_check(settings.ports()[0])])

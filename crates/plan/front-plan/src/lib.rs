@@ -14,6 +14,7 @@
 //! | `request_log` | the lines from which the requests are counted |
 //! | `traffic` | the counts of each domain |
 //! | `server_errors` | whether a domain fails its visitors |
+//! | `visit` | the front's own request for a domain, with its redirects |
 //! | `status` | what operators see |
 
 pub mod caddy;
@@ -30,6 +31,7 @@ mod sites;
 mod status;
 pub mod table;
 pub mod traffic;
+pub mod visit;
 
 pub use certificate::Certificate;
 pub use orders::{Advice, Cause, Failure, Orders, Task};

@@ -15,6 +15,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::Sites;
+use crate::server_errors::Recent;
+use crate::visit::is_redirect;
 
 /// The name of the file, in the home directory of Caddy.
 pub const FILE: &str = "requests.log";
@@ -30,7 +32,7 @@ const SAMPLE: u64 = 19;
 const SLOW: Duration = Duration::from_secs(1);
 
 /// The fields of an access log that the counts do not need.
-const UNUSED: [&str; 11] = [
+const UNUSED: [&str; 10] = [
     "request>remote_ip",
     "request>remote_port",
     "request>client_ip",
@@ -39,10 +41,21 @@ const UNUSED: [&str; 11] = [
     "request>headers",
     "request>tls",
     "bytes_read",
-    "user_id",
     "size",
     "resp_headers",
 ];
+
+/// The `user_id` of a request that stays open by design. In access logs, it means "no user".
+const STREAM: &str = "-";
+
+/// A server's route that marks WebSockets and event streams. Caddy 2.6 logs the status 0 for a WebSocket,
+/// as for a visitor who gives up. It can log only all headers or none, and no field of our own.
+pub(crate) fn mark_streams() -> Value {
+    json!({
+        "match": [{"header": {"Upgrade": ["*"]}}, {"header": {"Accept": ["text/event-stream"]}}],
+        "handle": [{"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [STREAM]}],
+    })
+}
 
 /// The entry in Caddy's `logs`.
 pub(crate) fn configuration(sites: &Sites) -> Value {
@@ -55,6 +68,9 @@ pub(crate) fn configuration(sites: &Sites) -> Value {
         "request>uri",
         if has_paths { without_query } else { delete },
     );
+    // keep the mark of a stream, and no name of a user
+    let without_name = json!({"filter": "regexp", "regexp": "..+", "value": ""});
+    fields.insert("user_id", without_name);
     json!({
         "include": ["http.log.access"],
         "sampling": {"first": EXACT, "thereafter": SAMPLE},
@@ -85,6 +101,8 @@ struct Line<'a> {
     request: Target<'a>,
     duration: u64,
     status: u16,
+    #[serde(borrow, default)]
+    user_id: Cow<'a, str>,
 }
 
 /// What a client has asked for, in its own spelling.
@@ -102,6 +120,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) time: Duration,
     pub(crate) target: Target<'a>,
     pub(crate) counts: RequestCounts,
+    pub(crate) recent: Recent,
 }
 
 /// Reads the lines in their order, and follows Caddy's sampling of the levels `info` and `error`.
@@ -129,8 +148,9 @@ impl Reader {
         }
         second.lines += 1;
         let requests = if second.lines > EXACT { SAMPLE } else { 1 };
-        // a WebSocket has the status 101, or 0 in Caddy 2.6
-        let is_slow = line.status >= 200 && Duration::from_nanos(line.duration) > SLOW;
+        let is_stream = line.status == 101 || line.user_id == STREAM;
+        let is_slow = !is_stream && Duration::from_nanos(line.duration) > SLOW;
+        let has_client_left = matches!(line.status, 0 | 499);
         let counts = RequestCounts {
             requests,
             server_errors: requests * u64::from(line.status >= 500),
@@ -140,6 +160,12 @@ impl Reader {
             time,
             target: line.request,
             counts,
+            recent: Recent {
+                requests,
+                server_errors: counts.server_errors,
+                abandoned: requests * u64::from(is_slow && has_client_left),
+                redirects: requests * u64::from(is_redirect(line.status)),
+            },
         })
     }
 }

@@ -2,14 +2,17 @@
 //!
 //! The counts prove nothing, because any client can ask for a broken path a thousand times. They only
 //! make the front *visit* the domain: it requests the domain's own URL. Two failed visits in a row are a
-//! fault. A site without errors gets no visits.
+//! fault. A site that answers its requests gets no visits.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::AddAssign;
 use std::time::Duration;
 
-use api_types::v2::{RequestCounts, Visit};
+use api_types::v2::Visit;
 use model::condition::Condition;
 use model::domain::Domain;
+
+use crate::visit::MAX_REDIRECTS;
 
 /// The time between two rounds of counting and visiting.
 pub const ROUND: Duration = Duration::from_secs(5);
@@ -20,6 +23,38 @@ const UNCONFIRMED_TIME: Duration = Duration::from_secs(120);
 
 /// Errors are published without a confirmation only from this number in one round.
 const MIN_UNCONFIRMED_ERRORS: u64 = 3;
+
+/// The requests for a domain in one round.
+#[derive(Clone, Copy, Default)]
+pub struct Recent {
+    pub(crate) requests: u64,
+    pub(crate) server_errors: u64,
+    /// The slow requests whose client has left without a response.
+    pub(crate) abandoned: u64,
+    pub(crate) redirects: u64,
+}
+
+impl Recent {
+    /// Whether the site may be failing. The request after a redirect tells what its visitor got.
+    fn is_suspicious(&self) -> bool {
+        let failures = self.server_errors + self.abandoned;
+        let may_loop = self.redirects > MAX_REDIRECTS && self.redirects * 2 > self.requests;
+        may_loop || (failures > 0 && failures * 2 + self.redirects >= self.requests)
+    }
+
+    fn has_many_errors(&self) -> bool {
+        self.server_errors >= MIN_UNCONFIRMED_ERRORS && self.server_errors * 2 >= self.requests
+    }
+}
+
+impl AddAssign for Recent {
+    fn add_assign(&mut self, other: Self) {
+        self.requests += other.requests;
+        self.server_errors += other.server_errors;
+        self.abandoned += other.abandoned;
+        self.redirects += other.redirects;
+    }
+}
 
 /// The domains whose requests have mostly failed on this front.
 #[derive(Default)]
@@ -37,8 +72,8 @@ enum State {
 
 impl Suspects {
     /// Returns the domains to visit in this round. `recent` has the requests since the previous one.
-    pub fn to_visit(&self, recent: &BTreeMap<Domain, RequestCounts>) -> BTreeSet<Domain> {
-        let new = recent.iter().filter(|(_, counts)| mostly_fail(counts));
+    pub fn to_visit(&self, recent: &BTreeMap<Domain, Recent>) -> BTreeSet<Domain> {
+        let new = recent.iter().filter(|(_, counts)| counts.is_suspicious());
         let failed = self
             .0
             .iter()
@@ -50,29 +85,19 @@ impl Suspects {
     }
 
     /// Takes the result of a visit, which is none if the domain cannot be visited or has no instance.
-    pub fn note(
-        &mut self,
-        domain: Domain,
-        recent: RequestCounts,
-        visit: Option<Visit>,
-        now: Duration,
-    ) {
+    pub fn note(&mut self, domain: Domain, recent: Recent, visit: Option<Visit>, now: Duration) {
         let previous = self.0.remove(&domain);
         let has_failed = matches!(previous, Some(State::FailedOnce | State::Failing(_)));
-        let has_many_errors =
-            mostly_fail(&recent) && recent.server_errors >= MIN_UNCONFIRMED_ERRORS;
         let next = match visit {
             None => None,
-            Some(visit) if visit.is_server_error() || visit.status.is_none() => {
-                Some(if has_failed {
-                    State::Failing(visit)
-                } else {
-                    State::FailedOnce
-                })
-            }
+            Some(visit) if visit.is_failure() => Some(if has_failed {
+                State::Failing(visit)
+            } else {
+                State::FailedOnce
+            }),
             // the recent errors are those of the failure that has just ended
             Some(_) if has_failed => None,
-            Some(_) if has_many_errors => Some(State::Unconfirmed(now + UNCONFIRMED_TIME)),
+            Some(_) if recent.has_many_errors() => Some(State::Unconfirmed(now + UNCONFIRMED_TIME)),
             Some(_) => previous,
         };
         self.0.extend(next.map(|state| (domain, state)));
@@ -93,10 +118,6 @@ impl Suspects {
     }
 }
 
-fn mostly_fail(counts: &RequestCounts) -> bool {
-    counts.server_errors > 0 && counts.server_errors * 2 >= counts.requests
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -109,15 +130,16 @@ mod tests {
         let (mut now, mut outcome) = (Duration::ZERO, Vec::new());
         for &(requests, server_errors, status) in rounds {
             now += UNCONFIRMED_TIME / 2;
-            let recent = RequestCounts {
+            let recent = Recent {
                 requests,
                 server_errors,
-                slow: 0,
+                ..Recent::default()
             };
             let mut text = String::new();
             for due in suspects.to_visit(&BTreeMap::from([(domain.clone(), recent)])) {
                 let visit = (status > 0).then_some(Visit {
                     status: Some(status),
+                    ..Visit::default()
                 });
                 suspects.note(due, recent, visit, now);
                 text += "v";
@@ -139,6 +161,21 @@ mod tests {
             (1, 0, 200),
         ];
         assert_eq!(play(&rounds), "v- vF vF v- -");
+    }
+
+    #[test]
+    fn visitors_who_give_up_or_go_in_circles_cause_a_visit() {
+        let is_visited = |requests, server_errors, abandoned, redirects| {
+            let recent = Recent {
+                requests,
+                server_errors,
+                abandoned,
+                redirects,
+            };
+            recent.is_suspicious()
+        };
+        assert!(is_visited(1, 0, 1, 0) && is_visited(20, 0, 0, 20) && is_visited(4, 1, 0, 3));
+        assert!(!is_visited(9, 0, 1, 0) && !is_visited(40, 0, 0, 20) && !is_visited(6, 0, 0, 5));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
 use crate::instance::Instance;
+use crate::visit::Visitor;
 use crate::{Certificate, Records, SiteOptions};
 
 /// The front as the records describe it.
@@ -113,17 +114,22 @@ impl Sites {
         domains
     }
 
-    /// The port at which a `GET` request shows whether a domain works. There is none for gRPC, and
-    /// before the domain has its certificate.
-    pub fn port_to_visit(&self, domain: &Domain) -> Option<u16> {
-        let (site, name) = (self.hosts.get(domain.host())?, domain.dns_name());
-        let path = site.paths.iter().find(|path| path.dns_name == name)?;
-        let [http, https] = self.settings.ports();
-        match path.is_secure {
-            _ if path.routing.is_grpc => None,
-            true => site.certificate.as_ref().map(|_| https),
-            false => Some(http),
-        }
+    /// Begins the front's own request for a domain; none if that would say nothing about it.
+    pub fn visitor(&self, domain: &Domain) -> Option<Visitor> {
+        let mut domains = self.domains();
+        domains.retain(|domain| self.can_visit(domain));
+        Visitor::new(domain, domains, self.settings.ports())
+    }
+
+    /// Whether a `GET` request shows that a domain works: not for gRPC, or before it has its certificate.
+    fn can_visit(&self, domain: &Domain) -> bool {
+        let name = domain.dns_name();
+        self.hosts.get(domain.host()).is_some_and(|site| {
+            let path = site.paths.iter().find(|path| path.dns_name == name);
+            path.is_some_and(|path| {
+                !path.routing.is_grpc && (!path.is_secure || site.certificate.is_some())
+            })
+        })
     }
 
     pub(crate) fn paths(&self) -> impl Iterator<Item = &SitePath> {

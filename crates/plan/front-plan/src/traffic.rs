@@ -9,6 +9,7 @@ use api_types::v2::{RequestCounts, Sample, Traffic};
 use model::domain::Domain;
 
 use crate::request_log::{Reader, Target};
+use crate::server_errors::Recent;
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 3600;
@@ -32,7 +33,7 @@ struct Counted {
     domain: Domain,
     total: RequestCounts,
     /// The requests since [`Counter::take_recent`].
-    recent: RequestCounts,
+    recent: Recent,
     /// The minutes that had requests, by their end.
     minutes: BTreeMap<u64, RequestCounts>,
 }
@@ -56,7 +57,7 @@ impl Counter {
             of_host.push(known.remove(&domain).unwrap_or(Counted {
                 domain,
                 total: RequestCounts::default(),
-                recent: RequestCounts::default(),
+                recent: Recent::default(),
                 minutes: BTreeMap::new(),
             }));
         }
@@ -76,7 +77,7 @@ impl Counter {
             counted.total += entry.counts;
         }
         if is_recent {
-            counted.recent += entry.counts;
+            counted.recent += entry.recent;
         }
         let minute = end_of_minute(entry.time.as_secs());
         *counted.minutes.entry(minute).or_default() += entry.counts;
@@ -101,7 +102,7 @@ impl Counter {
     }
 
     /// Returns the domains that have had requests since the previous call.
-    pub fn take_recent(&mut self) -> BTreeMap<Domain, RequestCounts> {
+    pub fn take_recent(&mut self) -> BTreeMap<Domain, Recent> {
         let all = self.hosts.values_mut().flatten();
         all.filter(|it| it.recent.requests > 0)
             .map(|it| (it.domain.clone(), std::mem::take(&mut it.recent)))
@@ -200,6 +201,21 @@ mod tests {
         assert_eq!(counter.take_recent().len(), 0);
         counter.set_domains(Vec::from_iter(Domain::parse(SHOP)));
         assert_eq!(totals(&counter), [[3, 0, 0]]);
+    }
+
+    #[test]
+    fn a_visitor_who_gives_up_has_got_a_slow_answer_and_a_stream_has_not() {
+        let mut counter = counter(0);
+        for (status, duration) in [(0, 12_000), (499, 12_000), (0, 900), (302, 1)] {
+            request(&mut counter, 0, "shop.test/", status, duration);
+        }
+        counter.count(
+            br#"{"level":"info","ts":0,"request":{"host":"shop.test"},"user_id":"-","duration":9000000000,"status":0}"#,
+        );
+        assert_eq!(totals(&counter)[1], [5, 0, 2]);
+        let recent = counter.take_recent().into_values();
+        let recent = Vec::from_iter(recent.map(|it| (it.abandoned, it.redirects)));
+        assert_eq!(recent, [(2, 1)]);
     }
 
     #[test]

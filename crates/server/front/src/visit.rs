@@ -6,69 +6,76 @@ use std::time::Duration;
 
 use api_types::v2::Visit;
 use front_plan::Sites;
+use front_plan::visit::{Step, Visitor};
 use model::domain::Domain;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
 /// How long the rest of a response is read. Servers log an error if a client leaves in the middle of one.
 const BODY_TIME: Duration = Duration::from_millis(250);
 
+/// The limit for the headers of a response.
+const MAX_HEAD_BYTES: u64 = 1 << 20;
+
 /// Returns none if the request says nothing about the site, as when Caddy does not run. `limit` is the
-/// time for the response.
+/// time for all responses.
 pub(crate) async fn visit(sites: &Sites, domain: &Domain, limit: Duration) -> Option<Visit> {
-    let port = sites
-        .port_to_visit(domain)
+    let mut visitor = sites
+        .visitor(domain)
         .filter(|_| crate::caddy::is_running())?;
-    let stream = timeout(limit, TcpStream::connect((Ipv4Addr::LOCALHOST, port)))
-        .await
-        .ok()?
-        .ok()?;
-    let status = if domain.is_plain() {
-        exchange(stream, domain, limit).await
-    } else {
-        // the certificate may be that of a private CA, and has checks of its own
-        let connector = TlsConnector::from(http_client::unverified_tls().ok()?);
-        let name = ServerName::try_from(domain.host().to_owned()).ok()?;
-        let secured = timeout(limit, connector.connect(name, stream))
-            .await
-            .ok()?
-            .ok()?;
-        exchange(secured, domain, limit).await
-    };
-    Some(Visit {
-        status: status.ok(),
-    })
+    let deadline = Instant::now() + limit;
+    loop {
+        let mut stream = timeout_at(deadline, connect(&visitor)).await.ok()??;
+        let head = timeout_at(deadline, exchange(&mut stream, visitor.request())).await;
+        let Ok(Ok((status, headers))) = head else {
+            return Some(Visit::default());
+        };
+        _ = timeout(
+            BODY_TIME,
+            tokio::io::copy(&mut stream, &mut tokio::io::sink()),
+        )
+        .await;
+        match visitor.receive(status, &headers) {
+            Step::Follow(next) => visitor = next,
+            Step::Done(visit) => return Some(visit),
+        }
+    }
 }
 
-async fn exchange(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    domain: &Domain,
-    limit: Duration,
-) -> io::Result<u16> {
-    let path = Some(domain.path())
-        .filter(|path| !path.is_empty())
-        .unwrap_or("/");
-    let request = format!(
-        "GET {path} HTTP/1.1\r\nHost: {}\r\nUser-Agent: fleetd-health-check\r\nAccept: */*\r\nConnection: close\r\n\r\n",
-        domain.host()
-    );
-    let mut beginning = *b"HTTP/1.1 000";
-    let ask = async {
-        stream.write_all(request.as_bytes()).await?;
-        stream.flush().await?;
-        stream.read_exact(&mut beginning).await
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+async fn connect(visitor: &Visitor) -> Option<Box<dyn Stream>> {
+    let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, visitor.port()))
+        .await
+        .ok()?;
+    let Some(name) = visitor.tls_name() else {
+        return Some(Box::new(stream));
     };
-    timeout(limit, ask).await??;
-    _ = timeout(
-        BODY_TIME,
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()),
-    )
-    .await;
-    let [.., hundreds, tens, ones] = beginning;
-    String::from_utf8_lossy(&[hundreds, tens, ones])
-        .parse()
-        .map_err(io::Error::other)
+    // the certificate may be that of a private CA, and has checks of its own
+    let connector = TlsConnector::from(http_client::unverified_tls().ok()?);
+    let name = ServerName::try_from(name.to_owned()).ok()?;
+    Some(Box::new(connector.connect(name, stream).await.ok()?))
+}
+
+/// Returns the status and the header lines of the response, after any early hints.
+async fn exchange(stream: &mut Box<dyn Stream>, request: String) -> io::Result<(u16, String)> {
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+    let mut reader = BufReader::new(stream.take(MAX_HEAD_BYTES));
+    loop {
+        let mut head = Vec::new();
+        while reader.read_until(b'\n', &mut head).await? > "\r\n".len() {}
+        let head = String::from_utf8_lossy(&head);
+        let (first, headers) = head.split_once('\n').unwrap_or_default();
+        let status = first.split_whitespace().nth(1).unwrap_or_default();
+        let status = status.parse().map_err(io::Error::other)?;
+        if status >= 200 {
+            return Ok((status, headers.to_owned()));
+        }
+    }
 }

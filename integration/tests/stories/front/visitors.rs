@@ -8,7 +8,7 @@ use super::{SHOP, enable};
 use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{ensure_failed_with, run_story, shell, stderr_of};
 
-const FAULT: &str = "WARNING: https://shop.example.com mostly answers with server errors";
+const FAULT: &str = "WARNING: https://shop.example.com fails most requests";
 
 /// Writes an application whose front page has this status while its database runs.
 fn write_shop(cluster: &Cluster, status: u16) -> Result<()> {
@@ -43,17 +43,27 @@ fn requests_are_counted_and_only_a_broken_site_is_a_problem() -> Result<()> {
         let said = cluster.fleetctl("--strict apply shop")?;
         ensure!(said.contains(&format!("Serving {SHOP}\n")), "{said}");
 
+        // no request has failed yet
+        cluster.fleetctl("stop db")?;
+        let home = wait_for_page(cluster, "fleet/ui/", &["it is missing for"])?;
+        ensure!(!home.contains("No problems"), "{home}");
+        cluster.fleetctl("start db")?;
+
         // the access log of one site must not end the counts of the others
         cluster.fleetctl("cluster front set logged.test --access-log yes")?;
 
         // `apply` has made one request for each domain
         expect(cluster, "m1", &format!("{SHOP}/api/slow?secret"), "200")?;
+        let socket =
+            format!("--http1.1 -i -H Connection:Upgrade -H Upgrade:websocket {SHOP}/api/socket");
+        // curl fails when the server closes the socket; the counts show that it was open
+        _ = super::get(&cluster.lab, cluster.machine("m1")?, &socket);
         for front in ["m1", "m2"] {
             expect(cluster, front, &format!("{SHOP}/bug[1-20]"), "500")?;
         }
         expect(cluster, "m1", "http://invented.example.com", "404")?;
         let counts = "list-domains --fields=url,requests,errors,slow";
-        wait_for_output(cluster, counts, "/api\t2\t\t0\t1\n")?;
+        wait_for_output(cluster, counts, "/api\t3\t\t0\t1\n")?;
         wait_for_output(cluster, "list-domains --fields=url,errors", "\t40\n")?;
         let errors = format!("fleet_front_server_errors_total{{domain=\"{SHOP}\"}} 20\n");
         ensure!(!wait_for_page(cluster, "metrics", &[&errors])?.contains("invented"));
@@ -86,6 +96,18 @@ fn requests_are_counted_and_only_a_broken_site_is_a_problem() -> Result<()> {
             Ok("repaired".to_owned())
         })?;
 
+        let hang = |command| cluster.fleetctl(&format!("exec db {command} /run/shop-db/hang"));
+        hang("touch")?;
+        let impatient = super::get(
+            &cluster.lab,
+            cluster.machine("m1")?,
+            &format!("-m 2 {SHOP}"),
+        );
+        ensure!(impatient.is_err(), "{impatient:?}");
+        let silence = format!("{FAULT}: visitors get no response");
+        wait_for_output(cluster, "cluster status", &silence)?;
+        hang("rm")?;
+
         write_shop(cluster, 400)?;
         let warning = "answered with HTTP 200 before this deployment, and now with HTTP 400";
         ensure_failed_with(&cluster.try_fleetctl("--strict apply shop")?, warning)?;
@@ -96,6 +118,12 @@ fn requests_are_counted_and_only_a_broken_site_is_a_problem() -> Result<()> {
             "{said}"
         );
         ensure!(!String::from_utf8(again.stdout)?.contains("Serving"));
+
+        write_shop(cluster, 302)?;
+        let circle = "visitors get too many redirects";
+        let said = stderr_of(&cluster.try_fleetctl("apply shop")?);
+        ensure!(said.contains(circle), "{said}");
+        wait_for_output(cluster, "cluster status", &format!("{FAULT}: {circle}"))?;
         Ok(())
     })
 }

@@ -17,7 +17,7 @@ pub struct RequestCounts {
     pub requests: u64,
     /// The requests that got a status of 500 or more.
     pub server_errors: u64,
-    /// The requests that took more than a second, except WebSockets.
+    /// The requests that took more than a second, except WebSockets and event streams.
     pub slow: u64,
 }
 
@@ -36,10 +36,13 @@ pub struct Traffic {
 /// The outcome of the cluster's own `GET` request for the URL of a domain, through a front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct Visit {
-    /// The status of the response; none if no response has arrived in time.
+    /// The status of the last response; none if no response has arrived in time.
     pub status: Option<u16>,
+    /// Whether five redirects within the cluster's domains have led to yet another one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub too_many_redirects: bool,
 }
 
 impl AddAssign for RequestCounts {
@@ -64,21 +67,22 @@ impl Traffic {
 }
 
 impl Visit {
-    /// Whether the site has answered with a page, its early hints, a redirect or a request to log in.
+    /// Whether the site has answered with a page, a redirect to another site or a request to log in.
     pub fn works(self) -> bool {
-        matches!(self.status, Some(..=399 | 401))
+        matches!(self.status, Some(..=399 | 401)) && !self.too_many_redirects
     }
 
-    /// Whether the response is a server error. "Not Implemented" is a program's refusal of `GET`.
-    pub fn is_server_error(self) -> bool {
-        matches!(self.status, Some(500 | 502..))
+    /// Whether the site has failed, and not refused the request. "Not Implemented" refuses `GET`.
+    pub fn is_failure(self) -> bool {
+        matches!(self.status, None | Some(500 | 502..)) || self.too_many_redirects
     }
 }
 
-/// What a visitor gets: `HTTP 400`, or `no response`.
+/// What a visitor gets: `HTTP 400`, `too many redirects` or `no response`.
 impl fmt::Display for Visit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.status {
+            _ if self.too_many_redirects => f.write_str("too many redirects"),
             Some(status) => write!(f, "HTTP {status}"),
             None => f.write_str("no response"),
         }

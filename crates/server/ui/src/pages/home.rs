@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 
 use api_types::v1;
-use api_types::v2::{ClusterStatus, Deployment, Load, Orphan, Rollout, UnitRun, UnitStatus};
+use api_types::v2::{
+    ClusterStatus, Deployment, Load, Orphan, ProblemKind, Rollout, Severity, UnitRun, UnitStatus,
+};
 use axum::Extension;
 use diagnosis::overview::{failed_deployments, failed_rollouts, failed_runs};
 use maud::{Markup, html};
@@ -229,6 +231,13 @@ fn add_cluster_problems(
         .flat_map(|status| diagnosis::status::faults(status, name));
     problems.add(faults, None, |fault| {
         html! { (Health::Bad.badge("cluster")) " " (machines.reason(&fault.message)) }
+    });
+    // a unit that fails its health check is listed already
+    let risks = status.iter().flat_map(|status| &status.diagnosis);
+    let risks =
+        risks.filter(|it| it.severity == Severity::Risk && it.kind != ProblemKind::Endpoint);
+    problems.add(risks, None, |risk| {
+        html! { (Health::Warning.badge("risk")) " " (machines.reason(&risk.message)) }
     });
     let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.name.as_str()).collect();
     // all orphans together are one problem

@@ -1,6 +1,8 @@
 //! Containers on Debian's docker, with an image from a registry in the lab.
 
 mod classic;
+mod comparison;
+mod ownership;
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -19,6 +21,15 @@ const PUSH_IMAGE: &str = "set -e
     systemctl start docker.service
     tar -C image -c . | docker import - $1/library/busybox
     docker push $1/library/busybox";
+
+/// Gives a machine the image `box`, which has the programs of busybox.
+fn import_image(machine: &Machine, engine: &str) -> Result<()> {
+    let script = r#"cd "$(mktemp -d)"; mkdir bin; cp /usr/bin/busybox bin
+        for name in sh sleep rm false httpd; do ln -s busybox bin/$name; done
+        [ $0 = podman ] || systemctl start docker.service
+        tar -c . | $0 import - box"#;
+    machine.read(["sh", "-ec", script, engine]).map(drop)
+}
 
 /// The example `container.service` stops cleanly. `myapp.service` is the unit file of the original
 /// fleet guides.

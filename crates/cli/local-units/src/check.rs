@@ -132,10 +132,8 @@ pub async fn check(
         if let FileKind::Unit(name) = &file.kind
             && let Some(unit) = units.get(name)
         {
-            for (option, message) in [engines::problem(unit), health::problem(unit)]
-                .into_iter()
-                .flatten()
-            {
+            let found = engines::problems(unit).into_iter();
+            for (option, message) in found.chain(health::problem(unit)) {
                 problems.insert(places.warning(name, message, named_in(option)));
             }
         }

@@ -24,7 +24,7 @@ use agent_plan::Version;
 use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
 use os::program::{Peer, TaskSocket};
-use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX, containers_of};
+use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
 use tokio::sync::mpsc::{Receiver, Sender};
 use unitfile::{UnitFile, UnitName, UnitType};
 
@@ -36,8 +36,7 @@ use command::{Command, ServiceFile};
 use service::{Service, Texts};
 use streams::Streams;
 
-const NO_CONTAINER: &str =
-    "its ExecStart= has no \"docker run --name NAME\"; leave out --container";
+const NO_CONTAINER: &str = "none of its containers is known to run; leave out --container";
 
 /// Why a command cannot be run.
 #[derive(Debug, thiserror::Error)]
@@ -143,10 +142,12 @@ impl Agent {
             if !service.start.container {
                 return Ok(service.on_machine(&files, &execution));
             }
-            let containers = containers_of(service.unit, &version.file);
-            let container = containers
-                .first()
-                .ok_or(ExecError(NO_CONTAINER.to_owned()))?;
+            let containers = systemd::running_containers(service.unit.as_str());
+            // the container of `ExecStart=` starts after those of `ExecStartPre=`
+            let latest = containers
+                .iter()
+                .max_by_key(|(_, processes)| processes.iter().min());
+            let (container, _) = latest.ok_or(ExecError(NO_CONTAINER.to_owned()))?;
             let (engine, name) = (&engine_path(container.engine.program())?, container.name());
             return Ok(service.in_container(engine, name, &files, &execution));
         };

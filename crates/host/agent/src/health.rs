@@ -30,6 +30,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use unitfile::{Hash, UnitName};
 
 use crate::agent::Agent;
+use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::failure::with_causes;
 use crate::task_result::TaskResult;
@@ -309,6 +310,7 @@ impl CheckJob {
         let limit = self.options.timeout;
         let checked = match probe {
             Probe::Command(line) => return Box::pin(commands.run(line, limit)).await,
+            Probe::Container => timeout(limit, self.check_container()).await,
             Probe::Tcp(address) => timeout(limit, connector.check_tcp(address)).await,
             Probe::Http {
                 address,
@@ -323,6 +325,17 @@ impl CheckJob {
             }
         };
         checked.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
+    }
+
+    async fn check_container(&self) -> Verdict {
+        let (files, unit) = (
+            Arc::clone(&self.agent.files),
+            self.version.spec.names.record.clone(),
+        );
+        match run_blocking(move || files.has_lost_its_containers(&unit)).await {
+            Ok(true) => Err("its container has ended".to_owned()),
+            _ => Ok(()),
+        }
     }
 
     fn tick_before(&self, time: Instant) -> Instant {

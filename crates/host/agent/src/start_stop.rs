@@ -23,7 +23,6 @@ use unitfile::{UnitName, UnitType};
 
 use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
-use crate::left_containers::stop_containers;
 use crate::task_result::TaskResult;
 use crate::turn::Turn;
 
@@ -189,9 +188,6 @@ impl StartStop {
         let may_be_up_again = stop.may_return && result == JobResult::Done;
         match status.map_err(stop_failed)?.remove(&names.systemd) {
             Some(status) if !status.is_up() || may_be_up_again => {
-                if !status.is_up() {
-                    Box::pin(stop_containers(&stop.version)).await?;
-                }
                 self.agent.files.remove_launch_mark(&names.record)?;
                 Ok(status)
             }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use model::container::Container;
 use nix::unistd::Pid;
 
+use crate::containers::container_of_group;
 use crate::{Bus, ContainerUnits};
 
 /// Where cgroup v2 is mounted: alone, or beside the hierarchies of v1.
@@ -61,16 +62,28 @@ fn root_of_processes(bus: Bus) -> PathBuf {
     root(bus).unwrap_or_else(|| below(LEGACY_MOUNT.as_ref(), bus))
 }
 
-/// Returns the containers of a unit that have processes.
-pub fn running_containers(unit: &str) -> Vec<Container> {
-    let containers = ContainerUnits::of(|name| name == unit);
-    if containers.is_empty() {
-        return Vec::new();
+/// Returns the containers of a unit that have processes, with those processes.
+pub fn running_containers(unit: &str) -> BTreeMap<Container, Vec<Pid>> {
+    ContainerUnits::of(|name| name == unit).running()
+}
+
+impl ContainerUnits {
+    /// Returns the containers that have processes, with those processes.
+    pub fn running(&self) -> BTreeMap<Container, Vec<Pid>> {
+        if self.is_empty() {
+            return BTreeMap::new();
+        }
+        let groups = of_units(&root_of_processes(Bus::System), self, |_| false);
+        let found = groups.iter().filter_map(|(_, group)| {
+            Some((
+                container_of_group(group.file_name()?.to_str()?)?,
+                processes(group),
+            ))
+        });
+        found
+            .filter(|(_, processes)| !processes.is_empty())
+            .collect()
     }
-    let groups = of_units(&root_of_processes(Bus::System), &containers, |_| false);
-    let running = groups.iter().filter(|(_, it)| !processes(it).is_empty());
-    let found = running.filter_map(|(_, it)| containers.find_group(it.file_name()?.to_str()?));
-    Vec::from_iter(found.map(|(container, _)| container.clone()))
 }
 
 /// Returns the control groups of the selected units with their names; none without cgroup v2.
@@ -209,12 +222,12 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let id = "d".repeat(64);
         let container = root.path().join("var/lib/docker/containers").join(&id);
-        let owners = root.path().join("run/fleet/container-units");
+        let owners = root.path().join("run/fleet/container-owners/web@1.service");
         for directory in [&container, &owners] {
             fs::create_dir_all(directory).unwrap();
         }
-        fs::write(container.join("config.v2.json"), r#"{"Name": "/web"}"#).unwrap();
-        std::os::unix::fs::symlink("web@1.service", owners.join("docker:web")).unwrap();
+        let settings = r#"{"Config": {"Env": ["FLEET_UNIT=web@1.service"]}}"#;
+        fs::write(container.join("config.v2.json"), settings).unwrap();
         for (group, populated) in [
             (format!("docker-{id}.scope").as_str(), 1),
             ("system-web.slice/web@1.service", 1),

@@ -1,11 +1,19 @@
 //! The containers that ordinary services run with `docker` or `podman`. Their processes are outside of
 //! the service's control group, and count as those of the service.
+//!
+//! A service owns the containers that it has created. Its machine adds a *mark* to each `run` and
+//! `create` in the service's commands, which the engine stores with the container. The mark is a
+//! variable, because podman keeps labels only in its database, and a guard must not depend on the engine.
 
 use std::fmt;
 
-/// The directory in `/run/fleet` that has a link for each container, with the name of its unit as the
-/// target.
-pub const OWNERS_DIRECTORY: &str = "container-units";
+/// The variable in a container's environment that is its mark: `UNIT`, or `UNIT/INVOCATION_ID` for a
+/// job, which owns a container only during the run that has created it.
+pub const MARK: &str = "FLEET_UNIT";
+
+/// The directory in `/run/fleet` that has a directory for each unit that runs containers. That has a file
+/// for each container that the unit owns without a mark, named by its ID.
+pub const OWNERS_DIRECTORY: &str = "container-owners";
 
 /// A program that runs containers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +40,7 @@ impl Engine {
     }
 }
 
-/// A container, written as `docker:NAME`.
+/// A container by its name or its ID, written as `docker:NAME`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Container {
     /// The engine that runs it.
@@ -58,7 +66,7 @@ impl Container {
         Container::new(Engine::named(program)?, name)
     }
 
-    /// Its name in the engine.
+    /// Its name or its ID, as the engine takes it.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -142,7 +142,7 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         .file
         .version()
         .is_some_and(|version| version.hash != hash);
-    if has_other_version && may_have_processes(unit) && !is_triggered {
+    if has_other_version && unit.may_be_up() && !is_triggered {
         return Need::Stop(StopReason::Replaced);
     }
     let start = unit.goal.intent.is_run();
@@ -173,19 +173,10 @@ fn change_in_place(unit: &Unit, version: &Arc<Version>, action: UpdateAction) ->
     }
 }
 
-/// Whether anything of the unit may still be running. A container of `docker run` outlives a
-/// service that has failed or exited, and only a stop ends it.
-fn may_have_processes(unit: &Unit) -> bool {
-    let has_container = |version: &Arc<Version>| {
-        !quadlet::containers_of(&version.spec.names.record, &version.file).is_empty()
-    };
-    unit.may_be_up() || (unit.phase.is_launched() && unit.file.version().is_some_and(has_container))
-}
-
 fn removal(unit: &Unit) -> Option<Need> {
     match unit.file {
         FileState::Absent => None,
-        _ if may_have_processes(unit) => Some(Need::Stop(StopReason::Removed)),
+        _ if unit.may_be_up() => Some(Need::Stop(StopReason::Removed)),
         _ => Some(Need::RemoveFile),
     }
 }

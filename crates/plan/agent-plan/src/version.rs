@@ -21,7 +21,11 @@ pub struct Version {
 impl Version {
     /// Parses the file of a unit.
     pub fn new(name: &UnitName, hash: Hash, file: Arc<UnitFile>) -> Arc<Version> {
-        let spec = UnitSpec::new(name, &file);
+        let mut spec = UnitSpec::new(name, &file);
+        if quadlet::has_detached_container(name, &file) {
+            let check = &mut spec.requirements.health_check;
+            check.get_or_insert_with(|| Box::new(HealthCheck::of_detached_container()));
+        }
         Arc::new(Version { hash, file, spec })
     }
 

@@ -1,13 +1,10 @@
 //! The containers that an ordinary service runs with `docker` or `podman`.
-//!
-//! The engine does not know which service has asked for a container, so the name in the command is the
-//! only link between the two.
 
 use model::container::{Container, Engine};
 use model::files::words;
-use model::names::PODMAN_VARIABLE;
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
+use crate::engine_options::with_mark;
 use crate::environment::assignments;
 use crate::{Invocation, Quadlet};
 
@@ -19,8 +16,25 @@ const PROGRAMS: [&str; 5] = [
     "podman",
     "podman-compose",
 ];
-/// Their subcommands that start containers.
-const COMMANDS: [&str; 5] = ["run", "start", "compose", "play", "up"];
+/// Their words that create or start containers.
+const COMMANDS: [&str; 5] = ["run", "create", "start", "play", "up"];
+/// Their subcommands that have such words below them, and run containers that get no mark.
+const GROUPS: [&str; 4] = ["compose", "kube", "play", "pod"];
+/// Their global options without a value.
+const SWITCHES: [&str; 9] = [
+    "-D",
+    "--debug",
+    "--tls",
+    "--tlsverify",
+    "-r",
+    "--remote",
+    "--syslog",
+    "--noout",
+    "--transient-store",
+];
+
+/// The options whose commands start a service.
+pub(crate) const START_OPTIONS: [&str; 3] = ["ExecStartPre", "ExecStart", "ExecStartPost"];
 
 /// With one of these variables, programs or options, a command may reach the engine of another machine.
 const OTHER_ENGINE: [&str; 12] = [
@@ -38,47 +52,84 @@ const OTHER_ENGINE: [&str; 12] = [
     "--url",
 ];
 
-/// A command in `ExecStart=` that runs containers outside of the unit's control group.
+/// A command of a service that runs containers outside of the unit's control group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineCommand {
     /// The program, such as `docker`.
     pub program: &'static str,
-    /// The container, if the command names one.
-    pub container: Option<Container>,
+    /// How the machine finds the container.
+    pub ownership: Ownership,
     /// Whether the engine starts the container again after it was killed (`--restart`).
     pub is_restarted: bool,
+    /// Whether the command ends while the container runs.
+    pub is_detached: bool,
+}
+
+/// How a machine knows that a container belongs to a unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ownership {
+    /// The command creates the container, and gets a [mark](model::container::MARK).
+    Marked,
+    /// The command starts an existing container, and stays attached to it.
+    Attached(Container),
+    /// It does not.
+    Unknown,
 }
 
 impl EngineCommand {
+    /// Whether the machine can tell which container the command runs.
+    pub fn is_known(&self) -> bool {
+        self.ownership != Ownership::Unknown
+    }
+
     /// Whether the machine can pause and end what the command runs, without the engine's help.
     pub fn can_be_fenced(&self) -> bool {
-        self.container.is_some() && !self.is_restarted
+        self.is_known() && !self.is_restarted
     }
-}
-
-/// Returns the containers that count as processes of a unit.
-pub fn containers_of(unit: &UnitName, file: &UnitFile) -> Vec<Container> {
-    let commands = engine_commands(unit, file).into_iter();
-    Vec::from_iter(commands.filter_map(|command| command.container))
 }
 
 /// Returns the commands of an ordinary service that run containers, even within `sh -c`.
 pub fn engine_commands(unit: &UnitName, file: &UnitFile) -> Vec<EngineCommand> {
-    let mut found = Vec::new();
-    for line in start_commands(file) {
-        if PROGRAMS.iter().any(|program| line.contains(program)) && Quadlet::of(file).is_none() {
+    let (mut found, mut has_created) = (Vec::new(), false);
+    for line in START_OPTIONS
+        .iter()
+        .flat_map(|option| lines_of(file, option))
+    {
+        let expanded = with_variables(line, file);
+        if PROGRAMS.iter().any(|it| expanded.contains(it)) && Quadlet::of(file).is_none() {
             let is_local = !may_be_remote(line, file);
+            // the text does not show the commands that a variable contains
+            let can_be_marked = is_local && with_mark(line, "") != line;
             for words in commands(line, file) {
                 let words = Vec::from_iter(words.iter().map(|word| expand_specifiers(word, unit)));
-                found.extend(read_command(&words, is_local));
+                let Some((verb, mut command)) = read_command(&words) else {
+                    continue;
+                };
+                match verb {
+                    "run" | "create" if can_be_marked => has_created = true,
+                    // it starts the container that the unit has created
+                    "start" if is_local && has_created && !command.is_known() => {
+                        command.ownership = Ownership::Marked;
+                    }
+                    "start" if is_local => {}
+                    _ => command.ownership = Ownership::Unknown,
+                }
+                found.push(command);
             }
         }
     }
     found
 }
 
+/// Whether a unit stays active after a command that has left its container running.
+pub fn has_detached_container(unit: &UnitName, file: &UnitFile) -> bool {
+    let is_detached = |it: &EngineCommand| it.is_detached && it.is_known();
+    file.is_enabled("Service", "RemainAfterExit")
+        && engine_commands(unit, file).iter().any(is_detached)
+}
+
 /// The words of each command in a line, including those in the scripts among its arguments.
-fn commands(line: &str, file: &UnitFile) -> Vec<Vec<String>> {
+pub(crate) fn commands(line: &str, file: &UnitFile) -> Vec<Vec<String>> {
     // systemd splits the value of `$NAME`, and not that of `${NAME}`
     let expand = |word: &String| match with_variables(word, file) {
         value if word.starts_with('$') && !word.contains(['{', ' ']) => words(&value),
@@ -122,7 +173,7 @@ fn split_script(script: &str) -> Vec<String> {
 /// Whether a command line may reach the engine of another machine, as `docker -H HOST run` does.
 /// Only `Environment=` and the words before `run` count. The rest, such as `-v /srv/ssh:/ssh`, is
 /// for the container.
-fn may_be_remote(line: &str, file: &UnitFile) -> bool {
+pub(crate) fn may_be_remote(line: &str, file: &UnitFile) -> bool {
     // `is_of_engine` says that the word follows the engine's name. An option counts only there:
     // `-c` chooses a context in `docker -c`, but not in `sh -c`.
     let chooses_engine = |word: &String, is_of_engine: bool| {
@@ -147,82 +198,16 @@ fn may_be_remote(line: &str, file: &UnitFile) -> bool {
         })
 }
 
-/// Returns the values of `ExecStart=` with `$FLEET_DNS_OPTIONS` after each `docker run`, so that
-/// the container resolves the cluster's DNS names. `None` if no command changes. podman needs no
-/// option: it takes the name servers from the service's resolv.conf.
-pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
-    let lines = start_commands(file);
-    let adapted = Vec::from_iter(lines.iter().map(|&line| {
-        if accepts_dns_options(line, file) {
-            with_dns_options(line)
-        } else {
-            line.to_owned()
-        }
-    }));
-    (adapted != lines).then_some(adapted)
-}
-
-/// Whether a command line lacks `$FLEET_DNS_OPTIONS`, and would still work with it.
-fn accepts_dns_options(line: &str, file: &UnitFile) -> bool {
-    // after the prefix `:`, systemd expands no variables
-    let prefixes = line.split(['/', ' ']).next().unwrap_or_default();
-    if line.contains(PODMAN_VARIABLE) || prefixes.contains(':') || may_be_remote(line, file) {
-        return false;
-    }
-    if commands(line, file)
-        .iter()
-        .any(|words| may_hide_options(words))
-    {
-        return false;
-    }
-    let conflicts_with_dns = |(option, value): (&str, &str)| match option {
-        "--dns" | "--pod" => true,
-        // `none`, a mode such as `container:NAME`, or a variable that may stand for either
-        "--network" => value == "none" || value.contains([':', '$']),
-        _ => false,
-    };
-    let invocations = Invocation::in_command(&with_variables(line, file));
-    !invocations
-        .iter()
-        .any(|invocation| invocation.options().any(conflicts_with_dns))
-}
-
-/// Inserts `$FLEET_DNS_OPTIONS` after each `docker run` and `docker container run`.
-fn with_dns_options(line: &str) -> String {
-    let mut adapted = String::new();
-    let mut follows_docker = false;
-    for piece in line.split_inclusive(char::is_whitespace) {
-        adapted += piece;
-        let word = piece.trim();
-        if matches!(word, "" | "\\" | "container") {
-            continue;
-        }
-        if word == "run" && follows_docker {
-            adapted += &format!("${PODMAN_VARIABLE} ");
-        }
-        follows_docker = word.ends_with("docker");
-    }
-    adapted
-}
-
-/// Whether a variable from an environment file stands among the options, as in
-/// `docker run $OPTIONS a`. It may contain an option that Docker refuses together with `--dns`. The
-/// last word is not checked, since it cannot be an option of `run`.
-fn may_hide_options(words: &[String]) -> bool {
-    let mut others = words.iter().rev().skip(1);
-    others.any(|word| word.starts_with('$') && !word.contains(['{', ':', '=', '/']))
-}
-
-/// The values of `ExecStart=` after the last empty one, which resets the list.
-fn start_commands(file: &UnitFile) -> Vec<&str> {
-    let lines = Vec::from_iter(file.values("Service", "ExecStart"));
+/// The values of an option such as `ExecStart=` after the last empty one, which resets the list.
+pub(crate) fn lines_of<'a>(file: &'a UnitFile, option: &'a str) -> Vec<&'a str> {
+    let lines = Vec::from_iter(file.values("Service", option));
     let since_reset = lines.rsplit(|line| line.trim().is_empty()).next();
     since_reset.unwrap_or_default().to_vec()
 }
 
 /// Replaces the variables that `Environment=` sets. The last assignment of a name counts. Longer
 /// names are replaced first, so that `$DB_HOST` is not read as `$DB` followed by `_HOST`.
-fn with_variables(line: &str, file: &UnitFile) -> String {
+pub(crate) fn with_variables(line: &str, file: &UnitFile) -> String {
     let all = file.values("Service", "Environment").flat_map(assignments);
     let mut all = Vec::from_iter(all);
     all.sort_by_key(|assignment| assignment.find('='));
@@ -249,35 +234,60 @@ fn find_program(words: &[String]) -> Option<(usize, &'static str)> {
     })
 }
 
-fn read_command(words: &[String], is_local: bool) -> Option<EngineCommand> {
+/// Returns the position of the subcommand among the arguments of an engine. It follows the global
+/// options, and the word `container`.
+pub(crate) fn subcommand(arguments: &[impl AsRef<str>]) -> Option<usize> {
+    let mut position = 0;
+    loop {
+        position += match arguments.get(position)?.as_ref() {
+            "container" => 1,
+            word if SWITCHES.contains(&word) || word.starts_with('$') => 1,
+            word if word.starts_with('-') => 1 + usize::from(!word.contains('=')),
+            _ => return Some(position),
+        };
+    }
+}
+
+/// Returns the subcommand, and the command as if it were for the engine of this machine.
+fn read_command(words: &[String]) -> Option<(&str, EngineCommand)> {
     let (position, program) = find_program(words)?;
     let arguments = &words[position + 1..];
-    let command = arguments
-        .iter()
-        .position(|word| COMMANDS.contains(&&**word))?;
-    let rest = &arguments[command + 1..];
+    let (verb, rest) = arguments[subcommand(arguments)?..].split_first()?;
+    let is_command = |word: &String| COMMANDS.contains(&word.as_str());
+    if !(is_command(verb) || (GROUPS.contains(&verb.as_str()) && rest.iter().any(is_command))) {
+        return None;
+    }
     let options = Invocation::parse(rest);
     // with `--cgroups=split`, the container stays in the unit's control group
     if options.values("--cgroups").any(|mode| mode == "split") {
         return None;
     }
-    let is_attached = |word: &String| ["-a", "-ai", "-ia", "--attach"].contains(&word.as_str());
-    let name = match arguments[command].as_str() {
-        _ if !is_local => None,
-        "run" => options.values("--name").last(),
+    let attaches = |word: &String| ["-a", "-ai", "-ia", "--attach"].contains(&word.as_str());
+    let is_attached = rest.iter().any(attaches);
+    let ownership = Engine::named(program).and_then(|engine| match verb.as_str() {
+        "run" | "create" => Some(Ownership::Marked),
         // without `--attach`, the started container may belong to another service
-        "start" if rest.iter().any(is_attached) => rest
-            .iter()
-            .map(String::as_str)
-            .find(|word| !word.starts_with('-')),
+        "start" if is_attached => {
+            let name = rest.iter().find(|word| !word.starts_with('-'))?;
+            Container::new(engine, name).map(Ownership::Attached)
+        }
         _ => None,
-    };
-    let container = Engine::named(program).zip(name);
-    Some(EngineCommand {
+    });
+    let command = EngineCommand {
         program,
-        container: container.and_then(|(engine, name)| Container::new(engine, name)),
+        ownership: ownership.unwrap_or(Ownership::Unknown),
         is_restarted: options.values("--restart").any(|policy| policy != "no"),
-    })
+        is_detached: options.is_detached || (verb == "start" && !is_attached),
+    };
+    // only the two engines get marks
+    Some((
+        if Engine::named(program).is_some() {
+            verb
+        } else {
+            ""
+        },
+        command,
+    ))
 }
 
 #[cfg(test)]
@@ -291,72 +301,68 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_known_by_the_name_in_its_command() {
+    fn a_container_is_known_if_the_unit_creates_it_or_attaches_to_it() {
         let unit = UnitName::parse("web@1.service").unwrap();
         for (command, expected) in [
+            ("/usr/bin/docker run --rm nginx", "marked"),
+            ("docker run \\\n --name a ${IMAGE} --name b -d", "marked"),
+            ("sh -c 'docker rm a; exec docker run --name a b'", "marked"),
+            ("-podman container run -dit --name a b", "marked,detached"),
             (
-                "/usr/bin/docker run --rm --name %p-%i nginx",
-                "docker:web-1",
+                "docker --config /root/dc --debug run --detach b",
+                "marked,detached",
             ),
-            ("docker run \\\n -p 80:80 \\\n --name=a nginx", "docker:a"),
-            ("docker run --name ${N} b\nEnvironment=N=%p", "docker:web"),
+            ("docker run b -d", "marked"),
+            ("docker run --restart=always b", "marked,restarted"),
             (
-                "sh -c 'docker rm a; exec docker run --name a b'",
-                "docker:a",
-            ),
-            ("-podman container run -d --name a b", "podman:a"),
-            ("docker start -a a", "docker:a"),
-            (
-                "docker run -v /srv/ssh:/.ssh -e DOCKER_HOST=x --name a b",
-                "docker:a",
-            ),
-            ("docker run -e \"DB=a;b;\" --name b --name a c", "docker:a"),
-            (
-                "sh -c 'docker run -e H=$$(cat /a | b) --name a b'",
-                "docker:a",
+                "docker wait a\nExecStartPre=docker run -d --name a b",
+                "marked,detached",
             ),
             (
-                "docker run -e J=${J} --name a b\nEnvironment=\"J=x y\"",
-                "docker:a",
+                "docker start a\nExecStartPre=docker create --name a b",
+                "marked marked,detached",
             ),
-            ("docker --config /root/dc run --name a b", "docker:a"),
-            ("docker run --no-healthcheck b --name a", "unknown"),
-            ("ssh far 'docker run --name a b'", "unknown"),
+            ("docker run -v /srv/ssh:/.ssh -e DOCKER_HOST=x b", "marked"),
+            ("sh -c 'docker run -e H=$$(cat /a | b) b'", "marked"),
             (
-                "docker run --name a b\nEnvironment=DOCKER_HOST=tcp://far",
+                "sh -c '${DOCKER} run b'\nEnvironment=DOCKER=/bin/docker",
+                "marked",
+            ),
+            ("docker start -a %p-%i", "docker:web-1"),
+            ("docker start a", "unknown,detached"),
+            (
+                "sh -c '${RUN} b'\nEnvironment=\"RUN=docker run\"",
                 "unknown",
             ),
-            ("docker start a", "unknown"),
-            ("docker run nginx --name a", "unknown"),
-            ("docker run --name %H nginx", "unknown"),
-            ("docker run --name $UNSET nginx", "unknown"),
-            ("docker -H ssh://far run --name a b", "unknown"),
-            ("ssh far docker run --name a b", "unknown"),
-            ("docker compose run --name a b", "unknown"),
-            ("docker run --name a b\nExecStart=\nExecStart=true", ""),
-            ("podman run --cgroups split --name a b", ""),
-            ("docker exec a true", ""),
+            ("ssh far 'docker run b'", "unknown"),
+            ("docker run b\nEnvironment=DOCKER_HOST=tcp://far", "unknown"),
+            ("docker -H ssh://far run b", "unknown"),
+            ("docker compose -f a.yml up", "unknown"),
+            ("docker-compose -f a.yml run b", "unknown"),
+            ("nerdctl run b", "unknown"),
+            ("podman play kube a.yml", "unknown"),
+            ("docker run b\nExecStart=\nExecStart=true", ""),
+            ("podman run --cgroups split b", ""),
+            ("docker exec a run", ""),
+            ("docker --debug network create a", ""),
+            ("docker compose pull", ""),
             ("/usr/bin/docker-registry run", ""),
         ] {
             let found = engine_commands(&unit, &service(&format!("ExecStart={command}")));
-            let name =
-                |it: EngineCommand| it.container.map_or("unknown".into(), |it| it.to_string());
-            let names = Vec::from_iter(found.into_iter().map(name));
+            let describe = |it: EngineCommand| {
+                let ownership = match it.ownership {
+                    Ownership::Marked => "marked".to_owned(),
+                    Ownership::Attached(container) => container.to_string(),
+                    Ownership::Unknown => "unknown".to_owned(),
+                };
+                let facts = [
+                    (it.is_detached, ",detached"),
+                    (it.is_restarted, ",restarted"),
+                ];
+                ownership + &String::from_iter(facts.iter().filter(|it| it.0).map(|it| it.1))
+            };
+            let names = Vec::from_iter(found.into_iter().map(describe));
             assert_eq!(names.join(" "), expected, "{command}");
         }
-    }
-
-    #[test]
-    fn docker_gets_the_name_servers_unless_it_has_others() {
-        let adapted = |line| starts_with_names(&service(&format!("ExecStart={line}")));
-        let expected = "/usr/bin/docker run $FLEET_DNS_OPTIONS --rm a";
-        assert_eq!(adapted("/usr/bin/docker run --rm a").unwrap(), [expected]);
-        assert_eq!(adapted(expected), None);
-        assert_eq!(adapted("docker run $OPTIONS a"), None);
-        assert!(adapted("docker \\\n  run a").is_some());
-        assert_eq!(adapted("docker run --dns 10.0.0.1 a"), None);
-        assert_eq!(adapted("docker run --net=container:b a"), None);
-        assert_eq!(adapted("docker run $N a\nEnvironment=N=--net=none"), None);
-        assert_eq!(adapted(":/usr/bin/docker run a"), None);
     }
 }

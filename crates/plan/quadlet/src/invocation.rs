@@ -36,7 +36,11 @@ const SHORT_SWITCHES: [char; 5] = ['d', 'i', 't', 'q', 'P'];
 
 /// The options of one command of podman or Docker, with their long names.
 #[derive(Debug, Default)]
-pub struct Invocation(Vec<(String, String)>);
+pub struct Invocation {
+    options: Vec<(String, String)>,
+    /// Whether it certainly has `--detach`.
+    pub(crate) is_detached: bool,
+}
 
 impl Invocation {
     /// The options that the generator writes for a stored Quadlet, after a machine has adapted it.
@@ -102,8 +106,11 @@ impl Invocation {
     /// Reads options up to the image.
     pub(crate) fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Invocation {
         let (mut arguments, mut options) = (arguments.into_iter().peekable(), Vec::new());
+        let (mut is_detached, mut may_follow_image) = (false, false);
         // a variable such as `$OPTIONS` is skipped, instead of being taken for the image
         while let Some(word) = arguments.next_if(|word| word.starts_with(['-', '$', '\\'])) {
+            may_follow_image |= word.starts_with("${");
+            is_detached |= detaches(word) && !may_follow_image;
             let Some((name, attached)) = split_option(word) else {
                 continue;
             };
@@ -113,12 +120,15 @@ impl Invocation {
                 options.push((long_name(&name).to_owned(), value.to_owned()));
             }
         }
-        Invocation(options)
+        Invocation {
+            options,
+            is_detached,
+        }
     }
 
     /// The options with their values.
     pub fn options(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0
+        self.options
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
     }
@@ -129,6 +139,13 @@ impl Invocation {
             .filter(move |(name, _)| *name == option)
             .map(|(_, value)| value)
     }
+}
+
+/// Whether a word is `--detach`, or has `-d` among its short switches.
+fn detaches(word: &str) -> bool {
+    let letters = word.strip_prefix('-').unwrap_or_default().chars();
+    let mut switches = letters.take_while(|letter| SHORT_SWITCHES.contains(letter));
+    matches!(word, "--detach" | "--detach=true") || switches.any(|letter| letter == 'd')
 }
 
 /// Returns `--publish` for `-p`. A name that is not an alias stays as it is.

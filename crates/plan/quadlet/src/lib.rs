@@ -21,6 +21,7 @@
 //! | `moved_mounts` | where its relative mounts are on a machine |
 //! | `files_apart` | where its files are if they would share a path with its data |
 //! | `engine_commands` | the containers that an ordinary service runs with `docker` or `podman` |
+//! | `engine_options` | what a machine adds to those commands |
 //! | `health` | the command with which a machine checks a container |
 //! | `exec` | the container for `fleetctl exec` while the unit has none |
 //! | `installed` | the unit file that the machine writes |
@@ -29,6 +30,7 @@
 
 mod context;
 mod engine_commands;
+mod engine_options;
 mod environment;
 mod exec;
 mod files_apart;
@@ -48,7 +50,8 @@ mod source;
 mod uses;
 
 pub use context::BuildContext;
-pub use engine_commands::{EngineCommand, containers_of, engine_commands, starts_with_names};
+pub use engine_commands::{EngineCommand, Ownership, engine_commands, has_detached_container};
+pub use engine_options::{marked_commands, marked_line, starts_with_names};
 pub use files_apart::{FILES_APART, with_files_apart};
 pub use health::check_command;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference};

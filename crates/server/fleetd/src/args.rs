@@ -63,6 +63,8 @@ pub enum Command {
     },
     /// End the connections to superseded units. Only fleetd runs this command, with these arguments.
     EndConnections(Vec<String>),
+    /// Attach or stop the containers of a service. Only systemd runs this command, with these arguments.
+    Containers(Vec<String>),
     /// Work on a volume. Only fleetd runs this command, with these arguments.
     Volume(Vec<String>),
     /// Lead units to the relay of DNS queries, or past it. Only systemd runs this command.
@@ -202,6 +204,7 @@ fn subcommand(name: &str, mut arguments: impl Iterator<Item = String>) -> Option
         "version" => Command::Version,
         "volume" => Command::Volume(arguments.collect()),
         connections::COMMAND => Command::EndConnections(arguments.collect()),
+        agent::container_commands::COMMAND => Command::Containers(arguments.collect()),
         "guard-lease" => {
             let (tokens, drop_ins) = (arguments.next()?, arguments.next()?);
             Command::GuardLease(tokens.into(), drop_ins.into())

@@ -64,6 +64,12 @@ fn main() -> ExitCode {
                     .map_err(std::io::Error::other)
             });
         }
+        Ok(args::Command::Containers(arguments)) => {
+            return run_service(
+                c"fleet-container",
+                agent::container_commands::run(&arguments),
+            );
+        }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));
         }

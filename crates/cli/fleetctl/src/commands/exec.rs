@@ -110,10 +110,7 @@ async fn mention_container(client: &Client, unit: &str) {
         return;
     };
     if let Some(command) = quadlet::engine_commands(&name, &file).first() {
-        let remedy = command
-            .container
-            .as_ref()
-            .map(|_| "; --container enters that");
+        let remedy = command.is_known().then_some("; --container enters that");
         output::eprint(&format!(
             "Running on the machine, not in the container of {unit}{}",
             remedy.unwrap_or_default()

@@ -58,6 +58,9 @@ pub enum Probe {
     Tcp(ProbeAddress),
     /// A command must exit with 0. It has the syntax of `ExecStart=`, with unexpanded specifiers.
     Command(String),
+    /// A container of the unit must be running. No option has this probe; see
+    /// [`HealthCheck::of_detached_container`].
+    Container,
 }
 
 /// Where a probe connects to.
@@ -89,11 +92,26 @@ impl HealthCheck {
     /// The default of `HealthCheckStartSec=`.
     pub const DEFAULT_START_PERIOD: Duration = Duration::from_secs(90);
 
+    /// The check of a unit that stays active after it has started a detached container, and has no
+    /// `HealthCheck=`. It restarts nothing, as systemd would not.
+    pub fn of_detached_container() -> HealthCheck {
+        HealthCheck {
+            probe: Probe::Container,
+            max_status: 0,
+            interval: Duration::from_secs(3),
+            timeout: Duration::from_secs(3),
+            failures: 1,
+            start_period: Duration::from_secs(3),
+            action: HealthAction::Report,
+            names: BTreeMap::new(),
+        }
+    }
+
     /// Whether a success shows that a program listens on this port.
     pub fn tries_port(&self, port: u16) -> bool {
         match &self.probe {
             Probe::Http { address, .. } | Probe::Tcp(address) => address.port == port,
-            Probe::Command(_) => false,
+            Probe::Command(_) | Probe::Container => false,
         }
     }
 

@@ -29,6 +29,7 @@ fn probe(value: &str) -> Result<String, String> {
         } => format!("{} {} {path} tls={is_tls}", address.host, address.port),
         Probe::Tcp(address) => format!("{} {}", address.host, address.port),
         Probe::Command(line) => format!("run {line}"),
+        Probe::Container => "container".to_owned(),
     })
 }
 

@@ -21,7 +21,7 @@ use model::names::{
     are_mentioned_in, are_requested, resolver_is_mentioned_in,
 };
 use model::requirements::{RESOLVE_NAMES, SECTION};
-use quadlet::{Quadlet, starts_with_names};
+use quadlet::{Quadlet, marked_line, starts_with_names};
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use super::shipped_files::shares_mounts;
@@ -154,14 +154,16 @@ impl UnitFiles {
         version: &Version,
         credentials: &Credentials,
     ) -> Option<Vec<String>> {
-        let commands = starts_with_names(&version.file)?;
+        // this drop-in replaces the commands of the one for containers
+        let mark = |line: &String| marked_line(&version.spec.names.record, &version.file, line);
+        let commands = Vec::from_iter(starts_with_names(&version.file)?.iter().map(mark));
         let wants_names = are_requested(&version.file)
             || mentions::in_unit(version, credentials, are_mentioned_in);
         (wants_names && !self.has_other_command(&version.spec.names.record)).then_some(commands)
     }
 
     /// Whether the machine's administrator has replaced the command of a unit.
-    fn has_other_command(&self, name: &UnitName) -> bool {
+    pub(super) fn has_other_command(&self, name: &UnitName) -> bool {
         let mut texts = self.drop_in_texts(name);
         texts.any(|text| text.contains("ExecStart=") && !text.starts_with("# written by fleetd"))
     }

@@ -159,6 +159,10 @@ impl Systemd for FakeSystemd {
         Ok(endings)
     }
 
+    async fn failed_stop_cause(&self, name: &UnitName) -> Option<UnitName> {
+        self.manager().failed_stop_cause(name)
+    }
+
     async fn remember(&self, names: &[UnitName]) {
         if let Ok(mut manager) = self.reach("remember") {
             names.iter().for_each(|name| manager.add_reference(name));

@@ -146,6 +146,7 @@ impl Manager {
             active: active.to_owned(),
             sub: sub.to_owned(),
             starting: self.jobs.starts(name),
+            stopping: self.jobs.stops(name) && !self.jobs.starts(name),
         }
     }
 

@@ -85,6 +85,10 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.start_outcome(name, job)).await
     }
 
+    async fn failed_stop_cause(&self, name: &UnitName) -> Option<UnitName> {
+        self.when_running(self.inner.failed_stop_cause(name)).await
+    }
+
     async fn remember(&self, names: &[UnitName]) {
         self.when_running(self.inner.remember(names)).await;
     }

@@ -18,6 +18,7 @@ pub(crate) fn template_status() -> Status {
         active: "inactive".to_owned(),
         sub: "dead".to_owned(),
         starting: false,
+        stopping: false,
     }
 }
 

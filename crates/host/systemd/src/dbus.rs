@@ -129,6 +129,10 @@ impl Systemd for DbusSystemd {
         result.is_ok_and(|result| result != "success")
     }
 
+    async fn failed_stop_cause(&self, name: &UnitName) -> Option<UnitName> {
+        self.read_failed_stop_cause(name).await.ok()?
+    }
+
     async fn execution(&self, name: &UnitName) -> Result<Execution, SystemdError> {
         self.read_execution(name).await
     }
@@ -507,6 +511,7 @@ impl UnitRow {
             active: self.active,
             sub: self.sub,
             starting: matches!(self.job_type.as_str(), "start" | "restart"),
+            stopping: self.job_type == "stop",
         }
     }
 }

@@ -133,6 +133,12 @@ pub trait Systemd: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Returns the dependency with which a failed service was stopped. A service fails if it answers
+    /// SIGTERM with an error, as `docker run` does. None if the service has failed by itself.
+    async fn failed_stop_cause(&self, _name: &UnitName) -> Option<UnitName> {
+        None
+    }
+
     /// Returns what the unit file of a running service does not say about its processes.
     async fn execution(&self, _name: &UnitName) -> Result<Execution, SystemdError> {
         Ok(Execution::default())

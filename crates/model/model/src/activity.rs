@@ -122,6 +122,8 @@ pub struct Status {
     pub sub: String,
     /// Whether a start or restart job is queued or running.
     pub starting: bool,
+    /// Whether a stop job is queued or running. The unit stays active while its dependents stop.
+    pub stopping: bool,
 }
 
 impl Status {

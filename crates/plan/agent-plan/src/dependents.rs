@@ -103,10 +103,11 @@ fn is_back(
             _ => {}
         }
     }
+    // a start of the dependent would cancel a stop that an administrator has queued
     let status = state
         .dependencies
         .get(name)
-        .filter(|status| !status.starting);
+        .filter(|status| !status.starting && !status.stopping);
     match status.map(model::Status::active_state) {
         Some(ActiveState::Active) => {
             unit.is_none_or(|unit| unit.attempt.operation != Some(Operation::Stop))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::spec::UnitNames;
-use model::{ActiveState, Status, UnitState};
+use model::{ActiveState, Kind, Status, UnitSpec, UnitState};
 use unitfile::{UnitName, UnitType};
 
 use crate::begin::{begin, note_withdrawn};
@@ -379,6 +379,19 @@ impl Machine {
         let has_failed = !status.starting && status.active_state() == ActiveState::Failed;
         let cause = unit.launch.stops_with.as_ref();
         cause.filter(|_| has_failed && unit.should_run())
+    }
+
+    /// Whether to ask systemd if a service has failed in the stop of a dependency, which an administrator
+    /// may have ordered. The caller then acts as for [`Self::cause_of_failed_stop`].
+    pub fn needs_failed_stop_cause(&self, name: &UnitName, status: &Status) -> bool {
+        let has_failed = !status.starting && status.active_state() == ActiveState::Failed;
+        // an interrupted run of a job must count as failed
+        let is_service = |spec: &UnitSpec| spec.kind != Kind::Job { remains: false };
+        has_failed
+            && name.unit_type() == UnitType::Service
+            && self.is(name, |unit| {
+                unit.should_run() && unit.may_be_up() && unit.spec().is_some_and(is_service)
+            })
     }
 
     /// Whether the [`Reading`](crate::Reading) of this new status needs the ending of the run.

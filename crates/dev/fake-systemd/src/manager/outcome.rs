@@ -55,6 +55,12 @@ impl Manager {
         })
     }
 
+    /// Returns the dependency with which a failed service was stopped.
+    pub(crate) fn failed_stop_cause(&self, name: &UnitName) -> Option<UnitName> {
+        let unit = self.units.get(name)?;
+        self.stopped_dependency(name).filter(|_| unit.is_stopped)
+    }
+
     pub(crate) fn log_start(&mut self, name: &UnitName, result: &JobResult) {
         let attempt = self.unit(name).attempt.as_ref();
         let is_skipped = attempt.is_some_and(|it| it.unmet_condition.is_some());

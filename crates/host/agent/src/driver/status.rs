@@ -218,23 +218,36 @@ impl Driver {
         (endings, unread)
     }
 
-    /// Resets the services that have failed only because fleetd has stopped a dependency. Updates their
+    /// Resets the services that have failed only because a dependency was stopped. Updates their
     /// status, and returns their endings, which systemd forgets with the failure.
     async fn reset_failed_stops(&self, statuses: &mut Statuses) -> Endings {
         let mut endings = BTreeMap::new();
         for (name, status) in statuses.iter() {
-            let Some(dependency) = self.machine.cause_of_failed_stop(name, status) else {
+            let Some(dependency) = self.cause_of_failed_stop(name, status).await else {
                 continue;
             };
             tracing::info!(unit = %name, %dependency, "unit did not stop cleanly with its dependency");
             if let Err(error) = self.agent.systemd.reset_failed(name).await {
                 tracing::warn!(unit = %name, error = %with_causes(&error), "cannot reset unit");
             }
-            endings.insert(name.clone(), Ending::DependencyStopped(dependency.clone()));
+            endings.insert(name.clone(), Ending::DependencyStopped(dependency));
         }
         let names = Vec::from_iter(endings.keys().cloned());
         statuses.extend(self.read_status(&names).await);
         endings
+    }
+
+    /// The planner knows the stops that fleetd has made. Only systemd knows those of an administrator.
+    async fn cause_of_failed_stop(&self, name: &UnitName, status: &Status) -> Option<UnitName> {
+        if let Some(dependency) = self.machine.cause_of_failed_stop(name, status) {
+            return Some(dependency.clone());
+        }
+        if !self.machine.needs_failed_stop_cause(name, status) {
+            return None;
+        }
+        let dependency = self.agent.systemd.failed_stop_cause(name).await;
+        // the service of an address stops after each end of its unit
+        dependency.filter(|dependency| address_of_service(dependency).is_none())
     }
 
     /// Returns the units that wait for their restart while another program has one of their ports.

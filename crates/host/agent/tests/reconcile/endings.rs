@@ -77,6 +77,41 @@ async fn start_that_is_ended_by_the_stop_of_a_dependency_is_no_failure() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stop_by_an_administrator_lasts_and_its_dependents_return_with_the_service() {
+    let mut machine = TestMachine::start().await;
+    // the queue stays active for as long as its slow dependent stops
+    let slow = format!("{HELPER}ExecStop=/bin/sleep 5\n");
+    let unclean = format!("{HELPER}ExecStop=/bin/false\n");
+    let dependents = [
+        ("fast.service", HELPER),
+        ("slow.service", &slow),
+        ("unclean.service", &unclean),
+    ];
+    let queue = unit("queue.service");
+    machine.launch(&[("queue.service", SLEEP)]).await;
+    machine.launch(&dependents).await;
+    machine.launch(&[("crashed.service", HELPER)]).await;
+    for name in [
+        "fast.service",
+        "slow.service",
+        "unclean.service",
+        "crashed.service",
+    ] {
+        machine.wait_until_running(name).await;
+    }
+    machine.systemd.crash(&unit("crashed.service"));
+    stop_by_hand(&machine, "queue.service").await;
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    assert_eq!(machine.systemd.running().len(), 0);
+
+    machine.systemd.start(&queue).await.unwrap();
+    for (name, _) in dependents {
+        wait_for_activity(&mut machine, name, Activity::Running).await;
+    }
+    wait_for_activity(&mut machine, "crashed.service", Activity::Failed).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn unit_at_the_end_of_a_chain_waits_for_its_own_dependency() {
     let mut machine = TestMachine::start().await;
     let top = HELPER.replace("queue", "relay") + "ExecStartPre=/bin/sleep 10\n";

@@ -156,6 +156,36 @@ impl DbusSystemd {
         Ok(Some(end))
     }
 
+    /// Returns the dependency with which a failed service was stopped. This needs more evidence than
+    /// [`Self::stopped_dependency`], because a mistake would hide a crash.
+    pub(crate) async fn read_failed_stop_cause(
+        &self,
+        name: &UnitName,
+    ) -> Result<Option<UnitName>, SystemdError> {
+        let path = object_path::path_of_unit(name.as_str());
+        let unit: UnitProperties = self.call(&path, PROPERTIES, "GetAll", &UNIT).await?;
+        let names = unit.dependencies();
+        if names.is_empty() || !unit.was_active() {
+            return Ok(None);
+        }
+        let service: ServiceProperties = self.call(&path, PROPERTIES, "GetAll", &SERVICE).await?;
+        if !service.has_failed_in_stop(&unit) {
+            return Ok(None);
+        }
+        let earliest = unit.stopped_at().saturating_sub(SAME_STOP);
+        let same_stop = earliest.max(unit.inactive_exit_timestamp_monotonic)
+            ..=unit.inactive_enter_timestamp_monotonic + SAME_STOP;
+        let rows: Vec<UnitRow> = self.call_manager("ListUnitsByNames", &names).await?;
+        for row in rows {
+            let path = object_path::path_of_unit(&row.name);
+            let exit = self.property::<u64>(&path, UNIT, "ActiveExitTimestampMonotonic");
+            if row.is_stopping() || same_stop.contains(&exit.await?) {
+                return Ok(UnitName::parse(&row.name).ok());
+            }
+        }
+        Ok(None)
+    }
+
     /// Tells a plain stop from a stop together with a dependency.
     async fn stop_cause(&self, unit: &UnitProperties) -> Result<Ending, SystemdError> {
         let dependency = self.stopped_dependency(unit).await?;
@@ -174,8 +204,7 @@ impl DbusSystemd {
         }
         let rows: Vec<UnitRow> = self.call_manager("ListUnitsByNames", &names).await?;
         let stops = rows.iter().map(|row| async move {
-            let is_stopping = matches!(row.job_type.as_str(), "stop" | "restart");
-            if is_stopping {
+            if row.is_stopping() {
                 return true;
             }
             let stopped_at = self.stop_time(&row.name).await;
@@ -197,7 +226,18 @@ impl DbusSystemd {
     }
 }
 
+impl UnitRow {
+    fn is_stopping(&self) -> bool {
+        matches!(self.job_type.as_str(), "stop" | "restart")
+    }
+}
+
 impl UnitProperties {
+    /// Whether the latest run has been active.
+    fn was_active(&self) -> bool {
+        self.active_exit_timestamp_monotonic >= self.inactive_exit_timestamp_monotonic
+    }
+
     /// Returns the ending of a run that was stopped. With `StopWhenUnneeded=`, a plain stop is the
     /// regular end: systemd stops the unit as soon as no other one needs it.
     fn after_stop(&self, stop: Ending) -> Ending {
@@ -211,9 +251,7 @@ impl UnitProperties {
     /// Returns when the latest run began to stop.
     fn stopped_at(&self) -> u64 {
         // a run that has never been active has left no time of its exit
-        let was_active =
-            self.active_exit_timestamp_monotonic >= self.inactive_exit_timestamp_monotonic;
-        if was_active {
+        if self.was_active() {
             self.active_exit_timestamp_monotonic
         } else {
             self.inactive_enter_timestamp_monotonic
@@ -260,10 +298,19 @@ impl ServiceProperties {
         if self.service_type == "oneshot" {
             return Some(Ending::Finished);
         }
+        self.has_exited(unit).then_some(Ending::Exited)
+    }
+
+    /// Whether the main process has ended by itself. The state of a stopped service changes before that.
+    fn has_exited(&self, unit: &UnitProperties) -> bool {
         let exited_at = self.exec_main_exit_timestamp_monotonic;
-        // the state of a stopped service changes before its process ends
-        let has_exited = exited_at != 0 && exited_at <= unit.active_exit_timestamp_monotonic;
-        has_exited.then_some(Ending::Exited)
+        exited_at != 0 && exited_at <= unit.active_exit_timestamp_monotonic
+    }
+
+    /// Whether a service that has been active has failed only while it was being stopped.
+    fn has_failed_in_stop(&self, unit: &UnitProperties) -> bool {
+        matches!(self.result.as_str(), "exit-code" | "signal" | "timeout")
+            && (self.service_type == "oneshot" || !self.has_exited(unit))
     }
 }
 

@@ -72,6 +72,7 @@ mod tests {
             active: "failed".to_owned(),
             sub: "failed".to_owned(),
             starting: false,
+            stopping: false,
         };
         let (mut seen, now) = (Seen::default(), Duration::from_secs(100));
         seen.update(failed(), None, now);

@@ -114,6 +114,7 @@ impl World {
             active: active.to_owned(),
             sub: sub.to_owned(),
             starting: false,
+            stopping: false,
         }
     }
 

@@ -76,9 +76,18 @@ impl Cursor for EventCursor {
 
     fn read(&mut self, lines: &[u8]) -> Vec<Event> {
         let mut events: Vec<Event> = decode_lines(lines);
-        let skipped = self.repeated.min(events.len());
+        // after a restore, the events that were returned may be gone
+        let revision = self.position.map(|position| position.revision);
+        let repeated = events.iter().take(self.repeated);
+        let skipped = repeated
+            .take_while(|event| Some(event.revision) == revision)
+            .count();
         events.drain(..skipped);
-        self.repeated -= skipped;
+        self.repeated = if events.is_empty() {
+            self.repeated - skipped
+        } else {
+            0
+        };
         for event in &events {
             let same = self.position.filter(|it| it.revision == event.revision);
             self.position = Some(Position {

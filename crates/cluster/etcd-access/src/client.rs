@@ -6,8 +6,10 @@
 
 pub(crate) mod health;
 mod server_status;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -321,7 +323,8 @@ impl Etcd {
         result
     }
 
-    /// Repeats a request until it succeeds, fails permanently, or the timeout is over.
+    /// Repeats a request until it succeeds, fails permanently, or the timeout is over. After an error that
+    /// is neither transient nor known to concern the request, each other server gets one attempt.
     async fn attempts<T, F: Future<Output = Result<T, EtcdError>>>(
         &self,
         operation: &'static str,
@@ -332,6 +335,7 @@ impl Etcd {
         let mut has_new_token = false;
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
         let mut previous_error = None;
+        let mut refusals = BTreeSet::new();
         loop {
             let (turn, server) = self.current_server();
             let attempt_deadline = deadline.min(Instant::now() + timeouts.attempt);
@@ -342,17 +346,22 @@ impl Etcd {
                     self.record_contact();
                     return Ok(response);
                 }
-                Ok(Err(source)) if is_not_v3(&source) => {
-                    return Err(Error::NotV3 {
-                        operation,
-                        source: EtcdCause(source),
-                    });
-                }
                 Ok(Err(source)) => {
-                    let is_transient = server.is_transient(&source);
-                    let error = Error::etcd(operation, source);
+                    let (error, is_transient) = if is_not_v3(&source) {
+                        let source = EtcdCause(source);
+                        (Error::NotV3 { operation, source }, false)
+                    } else {
+                        let is_transient = server.is_transient(&source);
+                        (Error::etcd(operation, source), is_transient)
+                    };
                     if !is_transient {
-                        return Err(error);
+                        let is_repeated = !refusals.insert(turn % self.servers.len());
+                        if error.concerns_request()
+                            || is_repeated
+                            || refusals.len() == self.servers.len()
+                        {
+                            return Err(error);
+                        }
                     }
                     // `Server::call` has replaced the expired token. Retry without a fail-over, and
                     // restart the timeout once, because the login has used some of it.

@@ -52,14 +52,22 @@ pub struct EtcdCause(pub etcd_client::Error);
 
 impl fmt::Display for EtcdCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let etcd_client::Error::GRpcStatus(status) = &self.0 else {
-            return self.0.fmt(f);
+        let (message, cause) = match &self.0 {
+            // drop etcd's prefix, which would mislead when the embedded store sends it
+            etcd_client::Error::GRpcStatus(status) => (
+                status
+                    .message()
+                    .trim_start_matches("etcdserver: ")
+                    .to_owned(),
+                status.source(),
+            ),
+            etcd_client::Error::TransportError(error) => (error.to_string(), error.source()),
+            other => return other.fmt(f),
         };
-        // drop etcd's prefix, which would mislead when the embedded store sends it
-        f.write_str(status.message().trim_start_matches("etcdserver: "))?;
-        let causes = std::iter::successors(status.source(), |cause| (*cause).source());
+        f.write_str(&message)?;
+        let causes = std::iter::successors(cause, |cause| (*cause).source());
         let root = causes.last().map(ToString::to_string);
-        match root.filter(|root| root != status.message()) {
+        match root.filter(|root| *root != message) {
             Some(root) => write!(f, ": {root}"),
             None => Ok(()),
         }
@@ -95,6 +103,19 @@ impl Error {
             }
             _ => false,
         }
+    }
+
+    /// Whether the request itself is known to be the cause, so that each server would refuse it.
+    pub(crate) fn concerns_request(&self) -> bool {
+        let is_invalid = matches!(self, Error::Etcd { source: EtcdCause(etcd_client::Error::GRpcStatus(status)), .. }
+            if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange));
+        is_invalid
+            || self.is_denied()
+            || self.is_lease_not_found()
+            || self.is_compacted()
+            || self.is_out_of_space()
+            || self.is_too_large()
+            || self.has_status(Code::FailedPrecondition, "lease already exists")
     }
 
     /// The operation and the cause in one line.

@@ -7,8 +7,9 @@
 //!
 //! # Guarantees
 //!
-//! **Calls end in time.** Each call is sent to one server. If that server fails or is silent, the
-//! call is repeated at the next server, until the timeout of [`Options::request_timeout`] is over.
+//! **Calls end in time.** Each call is sent to one server. If that server is silent, or its error
+//! is not known to concern the request, the call is repeated at the next server, until
+//! the timeout of [`Options::request_timeout`] is over.
 //! Reads of many records have at least 30 seconds. After an expired token, the time starts again once.
 //!
 //! **Requests may be executed more than once.** When a connection breaks before the answer arrives,

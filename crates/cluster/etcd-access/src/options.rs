@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use tonic::transport::Endpoint;
 
 use self::certificates::reloading_channel;
-use crate::Error;
 use crate::server::{Credentials, Server};
+use crate::{Error, EtcdCause};
 
 /// Interval of keep-alive probes on an idle connection. etcd closes connections that are probed
 /// more often than every five seconds (its `--grpc-keepalive-min-time`).
@@ -83,43 +83,73 @@ impl Options {
 
     /// Creates a connection with the certificates that the files have now.
     pub(crate) fn open(&self, endpoint: &str) -> Result<tonic::transport::Channel, Error> {
-        let tls = self.uses_tls()?.then(|| self.tls()).transpose()?;
-        self.channel(endpoint, tls)
-            .map_err(|source| Error::etcd("connecting to etcd", source))
+        let mut connector = HttpConnector::new();
+        connector.enforce_http(false);
+        connector.set_nodelay(true);
+        connector.set_tcp_user_timeout(Some(self.keep_alive_timeout()));
+        Ok(self
+            .endpoint(endpoint)?
+            .connect_with_connector_lazy(connector))
     }
 
-    /// Creates a connection that is opened when it is needed, and closed when the server stops
+    /// Checks the URLs and the certificates, without a connection.
+    ///
+    /// # Errors
+    /// Fails as [`Etcd::connect`](crate::Etcd::connect) would.
+    pub fn check(&self) -> Result<(), Error> {
+        let mut endpoints = self.endpoints.iter();
+        endpoints.try_for_each(|endpoint| self.endpoint(endpoint).map(drop))
+    }
+
+    fn keep_alive_timeout(&self) -> Duration {
+        self.request_timeout
+            .clamp(MIN_KEEP_ALIVE_TIMEOUT, MAX_KEEP_ALIVE_TIMEOUT)
+    }
+
+    /// Describes a connection that is opened when it is needed, and closed when the server stops
     /// answering: by the kernel while data is unacknowledged, by keep-alive probes while the
     /// connection is idle.
     ///
     /// [`ConnectOptions`] cannot set `TCP_USER_TIMEOUT`. Without it, a connection resumes only
     /// seconds after a short network outage has ended.
-    fn channel(
-        &self,
-        endpoint: &str,
-        tls: Option<TlsOptions>,
-    ) -> Result<tonic::transport::Channel, EtcdError> {
-        let keep_alive_timeout = self
-            .request_timeout
-            .clamp(MIN_KEEP_ALIVE_TIMEOUT, MAX_KEEP_ALIVE_TIMEOUT);
+    fn endpoint(&self, endpoint: &str) -> Result<Endpoint, Error> {
         let url = if endpoint.contains("://") {
             endpoint.to_owned()
         } else {
             format!("http://{endpoint}")
         };
-        let mut endpoint = Endpoint::from_shared(url)?
+        let endpoint = Endpoint::from_shared(url)
+            .map_err(|source| Error::etcd("connecting to etcd", source.into()))?
             .connect_timeout(self.request_timeout.min(MAX_KEEP_ALIVE_TIMEOUT))
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(keep_alive_timeout)
+            .keep_alive_timeout(self.keep_alive_timeout())
             .keep_alive_while_idle(true);
-        if let Some(tls) = tls {
-            endpoint = endpoint.tls_config(tls)?;
+        if !self.uses_tls()? {
+            return Ok(endpoint);
         }
-        let mut connector = HttpConnector::new();
-        connector.enforce_http(false);
-        connector.set_nodelay(true);
-        connector.set_tcp_user_timeout(Some(keep_alive_timeout));
-        Ok(endpoint.connect_with_connector_lazy(connector))
+        endpoint
+            .tls_config(self.tls()?)
+            .map_err(|error| self.unusable_files(error.into()))
+    }
+
+    /// Explains why the TLS library refuses the certificates.
+    fn unusable_files(&self, error: EtcdError) -> Error {
+        let files = [&self.ca_file, &self.cert_file, &self.key_file]
+            .into_iter()
+            .flatten();
+        let files = Vec::from_iter(files.map(|path| path.display().to_string())).join(", ");
+        let cause = EtcdCause(error).to_string();
+        let cause = match cause.trim_start_matches("transport error: ") {
+            text if text.contains("UnsupportedCertVersion") => {
+                "the client certificate has X.509 version 1; issue it again with an extension, such as \
+                 extendedKeyUsage=clientAuth"
+            }
+            text if text.contains("failed to parse private key") => {
+                "the key is not supported; use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"
+            }
+            text => text,
+        };
+        Error::Options(format!("cannot use TLS with the files [{files}]: {cause}"))
     }
 
     fn credentials(&self) -> Option<Credentials> {

@@ -194,7 +194,14 @@ pub(crate) fn is_transient(error: &EtcdError) -> bool {
                 && ["no leader", "leader changed", "request timed out"]
                     .iter()
                     .any(|text| status.message().contains(text));
-            is_transport_error || is_overloaded || is_unavailable || is_dropped || is_electing
+            // etcd 3.5 sends this as `Unavailable`, and 3.6 as `FailedPrecondition`
+            let is_learner = status.message().contains("not supported for learner");
+            is_transport_error
+                || is_overloaded
+                || is_unavailable
+                || is_dropped
+                || is_electing
+                || is_learner
         }
         _ => false,
     }

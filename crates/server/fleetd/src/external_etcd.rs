@@ -143,6 +143,8 @@ fn find_problems<'a>(servers: impl Iterator<Item = (&'a str, &'a ServerStatus)>)
         versions.entry(&status.version).or_default().push(server);
         let quota = match status.db_size_quota {
             0 => DEFAULT_QUOTA,
+            // `--quota-backend-bytes=-1` turns the quota off
+            ..0 => i64::MAX,
             quota => quota,
         };
         let megabytes = |bytes: i64| bytes / 1_000_000;
@@ -241,6 +243,16 @@ mod tests {
     #[test]
     fn a_database_that_fills_up_is_reported_in_time() {
         assert_eq!(problems("3.6.1", 1 << 30, &[]), EtcdProblems::default());
+        let unlimited = ServerStatus {
+            version: "3.6.1".to_owned(),
+            db_size: 9 << 30,
+            db_size_quota: -1,
+            ..ServerStatus::default()
+        };
+        assert_eq!(
+            find_problems([("http://a:2379", &unlimited)].into_iter()),
+            EtcdProblems::default()
+        );
         let nearly_full = problems("3.6.1", 1_700_000_000, &[]);
         assert!(
             nearly_full.all[0].contains("has 1700 MB; from 2147 MB on"),

@@ -13,7 +13,7 @@ use fleetd::paths::{self, Paths};
 use fleetd::process::Process;
 use fleetd::service_process::{self, run_with_clean_stop, with_watchdog};
 use fleetd::store_transfer::{self, Direction};
-use fleetd::{args, config, lease, log};
+use fleetd::{args, config, lease, log, registry_connection};
 
 fn main() -> ExitCode {
     match args::parse(std::env::args()) {
@@ -133,6 +133,10 @@ fn check_config(config_argument: Option<PathBuf>) -> ExitCode {
         Ok(loaded) => {
             for warning in &loaded.warnings {
                 eprintln!("{warning}");
+            }
+            // only a warning: the certificates may be installed later, or readable only for root
+            if let Some(problem) = registry_connection::problem_of_etcd_options(&loaded.config) {
+                eprintln!("{problem}");
             }
             ExitCode::SUCCESS
         }

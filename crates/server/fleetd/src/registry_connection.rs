@@ -44,6 +44,14 @@ pub(crate) async fn unreachable() -> anyhow::Result<Registry> {
     Ok(Registry::from_channel(channel, "/", MIN_STORE_TIMEOUT).await?)
 }
 
+/// Returns why fleetd could not use its options for an external etcd, such as its certificates.
+pub fn problem_of_etcd_options(config: &Config) -> Option<String> {
+    let error = etcd_options(config).check().err();
+    error
+        .filter(|_| !config.embedded_store)
+        .map(|error| error.describe())
+}
+
 /// Returns how to reach an external etcd.
 pub(crate) fn etcd_options(config: &Config) -> Options {
     Options {

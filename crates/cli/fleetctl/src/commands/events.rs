@@ -62,7 +62,7 @@ deployment-started, deployment-paused, deployment-finished, deployment-failed, s
 stopped, restarted, unhealthy, ready, paused, resumed, skipped, failed, pending, address-added,
 address-lost, data-left-behind, volume-changed, volume-copy-failed, other-writers, backed-up,
 backup-failed, adopted, machine-fenced, fence-failed, requested, cordoned, draining, uncordoned,
-ca-replacing, ca-replaced
+ca-replacing, ca-replaced, records-restored
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use etcd_access::{RangeUpdate, RangeWatch};
 use etcd_client::KeyValue;
+use model::event::{Event, EventKind};
+use tokio::sync::watch;
 
 use super::EventRecord;
 use crate::Registry;
@@ -15,6 +17,8 @@ pub struct EventWatch {
     /// Records up to this revision have been delivered.
     revision: i64,
     keyspace: Arc<Keyspace>,
+    /// Counts the rollbacks of etcd. It has changed if one is not reported yet.
+    rollbacks: watch::Receiver<u64>,
 }
 
 impl Registry {
@@ -25,6 +29,20 @@ impl Registry {
             watch: RangeWatch::since(self.etcd.clone(), range, revision),
             revision,
             keyspace: self.keyspace.clone(),
+            rollbacks: self.etcd.rollback_detector().rollbacks(),
+        }
+    }
+}
+
+impl EventRecord {
+    /// The notice for a reader whose position is from before a restore. Revisions have been used twice,
+    /// so nothing tells which events are new to that reader.
+    pub fn of_restore(revision: i64) -> EventRecord {
+        let reason = "events may be missing here; \"fleetctl events\" lists all that are stored";
+        EventRecord {
+            revision,
+            time: os::time::unix_millis(std::time::SystemTime::now()),
+            events: vec![Event::new(EventKind::RecordsRestored).with_reason(reason)],
         }
     }
 }
@@ -42,6 +60,8 @@ impl EventWatch {
     }
 
     fn new_records(&mut self, update: RangeUpdate) -> Vec<EventRecord> {
+        // a watch continues after a rollback with a complete update
+        let is_restored = update.is_complete && self.rollbacks.borrow_and_update().has_changed();
         let written = update.changes.into_iter().filter(|change| !change.deleted);
         let mut written = Vec::from_iter(written.map(|change| change.record));
         // drop the records that were delivered before, which a snapshot contains again
@@ -52,6 +72,7 @@ impl EventWatch {
         written
             .iter()
             .filter_map(|record| self.keyspace.decode_events(record))
+            .chain(is_restored.then(|| EventRecord::of_restore(update.revision)))
             .collect()
     }
 }

@@ -228,6 +228,41 @@ async fn watch_survives_a_compaction(server: Server) {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watch_tells_of_a_restore_whose_revisions_have_passed_its_own() {
+    let Some(mut etcd) = crate::etcd_process::Etcd::start(&[]).await else {
+        return;
+    };
+    let registry = etcd.registry().await;
+    let member = join(&registry, "m1").await;
+    etcd.kill();
+    let backup = etcd.backup();
+    etcd.restart();
+    etcd.wait_until_up().await;
+    let mut proxy = crate::proxy::Proxy::start(&etcd.url()).await;
+    let proxied = etcd.registry_through(&proxy).await;
+    let mut watch = proxied.watch_events(proxied.list_events().await.unwrap().revision);
+    write_events(&member, 0..1).await;
+    assert_eq!(
+        summaries(&soon("the event", watch.next()).await),
+        ["started u0.service"]
+    );
+
+    proxy.disconnect().await;
+    etcd.kill();
+    etcd.restore(backup);
+    etcd.wait_until_up().await;
+    write_events(&member, 1..4).await;
+    proxy.reconnect().await;
+    let events = summaries(&soon("the notice", watch.next()).await);
+    assert_eq!(events.last().unwrap(), "records-restored ");
+    write_events(&member, 4..5).await;
+    assert_eq!(
+        summaries(&soon("the next event", watch.next()).await),
+        ["started u4.service"]
+    );
+}
+
 async fn leader_deletes_the_oldest_events(server: Server) {
     let registry = server.registry().await;
     let member = join(&registry, "m1").await;

@@ -119,6 +119,8 @@ pub enum EventKind {
     CaReplacing,
     /// Only certificates of the new CA count.
     CaReplaced,
+    /// The store was restored, so a reader that follows the events may have missed some. Never stored.
+    RecordsRestored,
 }
 
 /// A text that is not the name of an event kind.
@@ -128,7 +130,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 55] = [
+    pub const ALL: [EventKind; 56] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -184,6 +186,7 @@ impl EventKind {
         EventKind::Uncordoned,
         EventKind::CaReplacing,
         EventKind::CaReplaced,
+        EventKind::RecordsRestored,
     ];
 
     /// The name in records, in the API and in `fleetctl events`.
@@ -244,6 +247,7 @@ impl EventKind {
             EventKind::Uncordoned => "uncordoned",
             EventKind::CaReplacing => "ca-replacing",
             EventKind::CaReplaced => "ca-replaced",
+            EventKind::RecordsRestored => "records-restored",
         }
     }
 }

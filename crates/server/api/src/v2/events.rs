@@ -35,9 +35,12 @@ pub(crate) async fn list(
     let mut request = EventsRequest::from_query(query.pairs()).map_err(ApiError::bad_request)?;
     request.filter.reach = reach;
     api.check_registry().await?;
-    let (revision, events) = stored_events(&api, &request)
+    let (revision, mut events) = stored_events(&api, &request)
         .await
         .map_err(|error| ApiError::registry("reading events", &error))?;
+    if request.follow && request.after > Some(revision) {
+        events.extend(request.filter.apply(&[EventRecord::of_restore(revision)]));
+    }
     let lines = Encoded::of(events.iter());
     if !request.follow {
         return Ok(lines.into());
@@ -139,6 +142,10 @@ impl EventFilter {
     }
 
     fn matches(&self, event: &Event) -> bool {
+        // the missing events may be about any unit
+        if event.kind == EventKind::RecordsRestored {
+            return self.matches_kind(event);
+        }
         self.since.is_none_or(|since| event.time >= since)
             && self.reach.contains(&event.unit)
             && self.matches_kind(event)

@@ -74,3 +74,35 @@ fn missing_config_file_is_reported() {
         (Some(1), Some(1))
     );
 }
+
+#[test]
+fn check_warns_of_a_certificate_that_cannot_be_used_with_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = |pem: &str| {
+        let (files, config) = (dir.path().join("client.pem"), dir.path().join("fleet.conf"));
+        std::fs::write(&files, pem).unwrap();
+        let options =
+            ["cafile", "certfile", "keyfile"].map(|it| format!("etcd_{it}={}\n", files.display()));
+        std::fs::write(
+            &config,
+            format!("etcd_servers=https://127.0.0.1:9\n{}", options.concat()),
+        )
+        .unwrap();
+        let output = fleetd(&["--check-config", "--config", config.to_str().unwrap()]);
+        assert_eq!(output.status.code(), Some(0));
+        stderr(&output)
+    };
+    let key = rcgen::KeyPair::generate().unwrap();
+    let parameters = rcgen::CertificateParams::default();
+    let certificate = parameters.self_signed(&key).unwrap().pem();
+    assert_eq!(check(&(certificate.clone() + &key.serialize_pem())), "");
+    let key = key.serialize_pem();
+    let said = check(&format!("{}{key}", include_str!("version-1.pem")));
+    assert!(
+        said.contains("client.pem") && said.contains("X.509 version 1"),
+        "{said}"
+    );
+    let other_key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let said = check(&(certificate + &other_key));
+    assert!(said.contains("KeyMismatch"), "{said}");
+}

@@ -48,6 +48,21 @@ fn ensure_not_migrated_on(cluster: &Cluster, machine: &str) -> Result<()> {
 }
 
 stories! {
+    a_job_that_ends_while_fleetd_is_down_has_its_result(1)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let command = "until test -e /run/go; do sleep 0.1; done; echo done";
+        cluster.write_unit("migrate.service", &job(command))?;
+        cluster.fleetctl("start --no-block migrate")?;
+        wait_for_runs(cluster, "migrate", &["running -"])?;
+        // the restart of fleetd lets the job end, and waits for that
+        let drop_in = "[Service]\nExecStartPre=+/bin/sh -c 'touch /run/go; \
+                       while systemctl list-jobs | grep -q migrate; do sleep 0.1; done'\n";
+        let restart = "d=/run/systemd/system/fleet.service.d; mkdir -p $d; echo \"$0\" >$d/job.conf
+            systemctl daemon-reload; systemctl restart fleet; rm $d/job.conf; systemctl daemon-reload";
+        cluster.machine("m1")?.read(["sh", "-ec", restart, drop_in])?;
+        wait_for_runs(cluster, "migrate", &["succeeded done"])
+    }
+
     jobs_continue_on_their_next_machine(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.fleetctl("cordon m1 m2")?;

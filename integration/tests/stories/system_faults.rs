@@ -97,6 +97,49 @@ stories! {
         wait_for_state(cluster, "app.service", "active")
     }
 
+    /// `unclean` exits as `docker run` does. The engine stays active for as long as `slow` stops.
+    a_stop_of_a_service_of_the_machine_lasts_and_its_dependents_return(1)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let machine = cluster.machine("m1")?;
+        machine.write_file("/etc/systemd/system/engine.service", SLEEP)?;
+        machine.read(["systemctl", "daemon-reload"])?;
+        let needs = "[Unit]\nRequires=engine.service\nAfter=engine.service\n";
+        let unclean = format!("{needs}[Service]\nExecStart=/bin/sh -c 'trap \"exit 143\" TERM; sleep infinity & wait'\n");
+        cluster.start("unclean.service", &unclean)?;
+        cluster.start("crashed.service", &unclean)?;
+        cluster.start("fast.service", &format!("{needs}{SLEEP}"))?;
+        cluster.start("slow.service", &format!("{needs}{SLEEP}ExecStop=/bin/sleep 2\n"))?;
+        machine.read(["systemctl", "kill", "crashed.service"])?;
+        wait_for_state(cluster, "crashed.service", "failed")?;
+
+        // systemctl fails if a start cancels its job
+        machine.read(["systemctl", "stop", "engine.service"])?;
+        let dependents = ["unclean.service", "fast.service", "slow.service"];
+        for unit in dependents {
+            crate::eventually::wait_for_output(cluster, &format!("why {unit}"), "stopped together with engine.service")?;
+        }
+        ensure!(machine.property("engine.service", "ActiveState")? == "inactive");
+        machine.read(["systemctl", "start", "engine.service"])?;
+        for unit in dependents {
+            wait_for_state(cluster, unit, "active")?;
+        }
+        ensure!(machine.property("crashed.service", "ActiveState")? == "failed");
+        Ok(())
+    }
+
+    destroy_stops_units_in_the_order_of_after(1)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        for tier in 1..=6 {
+            let stop = format!("ExecStop=/bin/sh -c 'sleep 0.1; printf {tier} >>/run/ended'\n");
+            let text = format!("[Unit]\nAfter=tier{}.service\n{SLEEP}{stop}", tier - 1);
+            cluster.write_unit(&format!("tier{tier}.service"), &text)?;
+        }
+        cluster.fleetctl("start tier?.service")?;
+        let said = cluster.fleetctl("destroy tier?.service")?;
+        ensure!(said.starts_with("Destroyed tier1.service\n"), "{said}");
+        crate::eventually::wait_for_text(&["654321"], || cluster.machine("m1")?.read(["cat", "/run/ended"])).map(drop)
+    }
+
     /// systemd refuses a reload while `/run` has less than 16 MiB of free space.
     a_refused_reload_is_repeated(1)
     fn story(cluster: &mut Cluster) -> Result<()> {

@@ -16,6 +16,7 @@ use client::{
     BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, is_global, unit_options,
 };
 use futures_util::{StreamExt, stream};
+use model::boot_order::{self, Transition};
 use model::protocol::LARGE_ROLLOUTS;
 use model::requirements::UpdatePolicy;
 use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
@@ -361,6 +362,39 @@ fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
     }
 }
 
+/// Groups the indices of units, so that each unit is deleted before those in its `After=`. Each deletion
+/// is a request of its own, and systemd orders only the stops that it knows.
+async fn in_stop_order(client: &Client, names: &[&str]) -> Vec<Vec<usize>> {
+    if names.len() == 1 {
+        return vec![vec![0]];
+    }
+    // a unit that cannot be read has no order; its deletion reports the error
+    let read = async |name: &&str| {
+        let stored = client.unit(name).await.ok()??;
+        Some((
+            UnitName::parse(name).ok()?,
+            client::unit_file(&stored).ok()?,
+        ))
+    };
+    let units: Vec<_> = stream::iter(names)
+        .map(read)
+        .buffered(CONCURRENT_REQUESTS)
+        .collect()
+        .await;
+    let transitions = Vec::from_iter(units.iter().flatten().map(|(unit, file)| Transition {
+        unit,
+        file: Some(file),
+        desired: DesiredState::Inactive,
+    }));
+    let mut ranks = boot_order::ranks(&transitions).into_iter();
+    let mut waves = BTreeMap::<isize, Vec<usize>>::new();
+    for (index, unit) in units.iter().enumerate() {
+        let rank = unit.as_ref().and_then(|_| ranks.next()).unwrap_or(0);
+        waves.entry(rank).or_default().push(index);
+    }
+    waves.into_values().collect()
+}
+
 /// The outcome of [`destroy_units`].
 pub(crate) struct Destroyed {
     pub(crate) any_found: bool,
@@ -375,12 +409,26 @@ pub(crate) async fn destroy_units<'a>(
     client: &Client,
     names: impl Iterator<Item = &'a str>,
 ) -> Result<Destroyed, ClientError> {
-    let deletions = names.map(async |name| (name, client.delete_unit(name).await));
-    let mut results = stream::iter(deletions).buffered(CONCURRENT_REQUESTS);
+    let names = Vec::from_iter(names);
+    let mut results = BTreeMap::new();
+    'waves: for wave in in_stop_order(client, &names).await {
+        let deletions = wave
+            .into_iter()
+            .map(async |index| (index, client.delete_unit(names[index]).await));
+        let mut deletions = stream::iter(deletions).buffered(CONCURRENT_REQUESTS);
+        while let Some((index, result)) = deletions.next().await {
+            let is_fatal = result.as_ref().is_err_and(|error| error.remedy().is_some());
+            results.insert(if is_fatal { names.len() } else { index }, result);
+            if is_fatal {
+                break 'waves;
+            }
+        }
+    }
     let (mut any_found, mut all_succeeded) = (false, true);
-    while let Some((name, result)) = results.next().await {
+    // report in the order of the arguments, and a fatal error last
+    for (index, result) in results {
         match result {
-            Ok(true) => output::print(&format!("Destroyed {name}")),
+            Ok(true) => output::print(&format!("Destroyed {}", names[index])),
             // the unit does not exist
             Ok(false) => continue,
             Err(error) if error.remedy().is_some() => return Err(error),

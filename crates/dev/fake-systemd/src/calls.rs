@@ -163,6 +163,11 @@ impl Systemd for FakeSystemd {
         self.manager().failed_stop_cause(name)
     }
 
+    async fn logged_run(&self, name: &UnitName, period: std::ops::Range<u64>) -> Option<Run> {
+        let run = self.manager().logged_runs.get(name).cloned();
+        run.filter(|run| run.started == period.start)
+    }
+
     async fn remember(&self, names: &[UnitName]) {
         if let Ok(mut manager) = self.reach("remember") {
             names.iter().for_each(|name| manager.add_reference(name));

@@ -48,6 +48,8 @@ pub(crate) struct Manager {
     pub(crate) ended_invocations: Vec<EndedInvocation>,
     /// The end of each unit's latest start job, as the journal has it.
     pub(crate) logged_starts: BTreeMap<UnitName, (SystemTime, JobResult)>,
+    /// The latest run of each unit that has ended without a failure, as the journal has it.
+    pub(crate) logged_runs: BTreeMap<UnitName, model::run::Run>,
     pub(crate) is_journal_busy: bool,
     last_id: u64,
 }
@@ -75,6 +77,7 @@ impl Manager {
             booted_at: Instant::now(),
             ended_invocations: Vec::new(),
             logged_starts: BTreeMap::new(),
+            logged_runs: BTreeMap::new(),
             is_journal_busy: false,
             last_id: 0,
         }
@@ -170,6 +173,12 @@ impl Manager {
             if let Some(attempt) = &mut unit.attempt {
                 attempt.ended.get_or_insert_with(SystemTime::now);
             }
+        }
+        if new == State::Dead
+            && !old.is_down()
+            && let Some(run) = self.latest_run(name)
+        {
+            self.logged_runs.insert(name.clone(), run);
         }
         if new.is_down() {
             self.end_invocation(name);

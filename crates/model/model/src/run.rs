@@ -6,6 +6,8 @@
 
 mod timer;
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 pub(crate) use timer::needs_first_run;
@@ -120,7 +122,7 @@ pub enum RunUpdate {
     Launch(Launch),
     /// The latest run that systemd knows; none after a reboot.
     Latest(Option<Run>),
-    /// The end of a run that systemd had forgotten, because the next one followed at once.
+    /// The end of a run that systemd had forgotten, because the next one followed at once, or fleetd was down.
     Ended(Run),
     /// The last line of the run that began at this time.
     LastLine(u64, String),
@@ -161,6 +163,19 @@ impl RunLog {
         for run in self.runs.iter_mut().filter(|run| run.ended.is_none()) {
             run.result = RunResult::Lost;
         }
+    }
+
+    /// Returns the periods in which to look for the ends of the lost runs that began in this `boot`,
+    /// oldest first. Each lasts until the next run.
+    pub fn lost_periods(&self, boot: Range<u64>) -> Vec<Range<u64>> {
+        let (mut periods, mut end) = (Vec::new(), boot.end);
+        for run in &self.runs {
+            if run.result == RunResult::Lost && run.started >= boot.start {
+                periods.insert(0, run.started..end);
+            }
+            end = run.started;
+        }
+        periods
     }
 
     /// Whether the job has succeeded for this revision of its record, and has not failed since.
@@ -219,6 +234,8 @@ mod tests {
         log.apply(&RunUpdate::Latest(None));
         assert_eq!(results(&log), [Lost, Lost, Failed]);
         assert_eq!(log.last_success, None);
+        assert_eq!(log.lost_periods(0..99), [20..30, 30..99]);
+        assert_eq!(log.lost_periods(31..99), []);
     }
 
     #[test]

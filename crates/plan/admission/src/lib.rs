@@ -12,6 +12,7 @@
 //! | `data` | guards: data that stays behind, is at risk, or lacks room |
 //! | `closed_volumes` | guard: processes outside of a volume's units that write to it |
 //! | `neighbors` | guards: units that the request does not name, and their volumes, names and ports |
+//! | `replacements` | guard: a circle of `Replaces=` |
 //! | `contained` | the everyday changes that cannot have findings, and need no copy of the records |
 //!
 //! The policy is [`WarningPolicy::verdict`](api_types::warning::WarningPolicy::verdict). The files of a
@@ -27,6 +28,7 @@ mod dependencies;
 mod disruption;
 mod effects;
 mod neighbors;
+mod replacements;
 #[cfg(test)]
 mod tests;
 
@@ -40,7 +42,7 @@ pub use closed_volumes::ClosedVolume;
 pub use contained::is_contained;
 use effects::Effects;
 
-const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 12] = [
+const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 13] = [
     data::local_data_left_behind,
     data::sticky_units_moved,
     data::only_copies_on_drained_machines,
@@ -53,6 +55,7 @@ const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 12] = [
     neighbors::excluded_units,
     neighbors::claimed_volumes,
     neighbors::touched_volumes,
+    replacements::circles,
 ];
 
 /// What the records show about a change.

@@ -72,6 +72,7 @@ impl RunObserver {
         let mut seen = self.seen.lock();
         seen.latest.remove(name);
         seen.timers.remove(name);
+        self.writer.forget(name);
         if name.unit_type() == UnitType::Timer {
             self.writer.timer_removed(name);
         }
@@ -107,18 +108,10 @@ impl RunObserver {
         Some(run)
     }
 
-    /// Passes an update to the writer if it is new. If a run has begun before the end of the
-    /// previous one was seen, the writer looks that end up in the journal.
+    /// Passes an update to the writer if it is new. The writer looks up the ends that were not seen.
     fn report(&self, name: &UnitName, update: RunUpdate) {
         let mut seen = self.seen.lock();
         let previous = seen.latest.insert(name.clone(), update.clone());
-        if let (Some(RunUpdate::Latest(Some(run))), RunUpdate::Latest(Some(next))) =
-            (&previous, &update)
-            && run.ended.is_none()
-            && run.started < next.started
-        {
-            self.writer.look_up_result(name, run.started..next.started);
-        }
         if previous.as_ref() != Some(&update) {
             self.writer.push(name, update);
         }

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use model::MachineId;
 use model::run::{MAX_RUNS, Run, RunResult, RunUpdate};
+use os::time::{boot_time, unix_millis};
 use parking_lot::Mutex;
 use records::{Backoff, Registry};
 use systemd::Systemd;
@@ -39,6 +40,8 @@ struct Pending {
     updates: BTreeMap<UnitName, Vec<RunUpdate>>,
     /// Runs whose end was not seen, each from its start to that of the next one.
     without_result: BTreeMap<UnitName, Vec<Range<u64>>>,
+    /// The start of each unit's latest lost run whose end was looked up.
+    looked_up: BTreeMap<UnitName, u64>,
     /// Recorded runs whose last line is still to be read.
     without_line: BTreeMap<UnitName, Vec<Run>>,
     /// Timers that have left the machine, and may have left a stamp.
@@ -62,12 +65,9 @@ impl RunWriter {
         self.has_work.notify_one();
     }
 
-    /// Adds the result of a run from the journal. A timer that is overdue starts its job again before
-    /// the agent can read the result from systemd.
-    pub(super) fn look_up_result(&self, unit: &UnitName, period: Range<u64>) {
-        let mut pending = self.pending.lock();
-        let periods = pending.without_result.entry(unit.clone()).or_default();
-        push_bounded(periods, period, MAX_RUNS);
+    /// Forgets a unit that has left the machine.
+    pub(super) fn forget(&self, unit: &UnitName) {
+        self.pending.lock().looked_up.remove(unit);
     }
 
     /// Notes that a timer has left the machine. Its stamp (the time of its last run) is deleted
@@ -92,6 +92,7 @@ impl RunWriter {
     /// Writes all updates so far. Cancel safe.
     pub(crate) async fn flush(&self, machine: &MachineId) -> Result<(), records::Error> {
         let _writing = self.writing.lock().await;
+        let now = SystemTime::now();
         let batch = self.pending.lock().updates.clone();
         let updates = Vec::from_iter(batch.clone());
         let changed = self.registry.update_run_logs(machine, &updates).await?;
@@ -105,8 +106,19 @@ impl RunWriter {
             updates.retain(|update| !is_written(unit, update));
             !updates.is_empty()
         });
-        // the runs whose end was just written still need their last line from the journal
+        // a run of an earlier boot may have no end, and would get that of a later run
+        let this_boot = now.checked_sub(boot_time()).map_or(0, unix_millis)..unix_millis(now);
         for (unit, log) in changed {
+            // systemd forgets a run that succeeds while fleetd is down, and the journal does not
+            for period in log.lost_periods(this_boot.clone()) {
+                if pending.looked_up.get(&unit) < Some(&period.start) {
+                    pending.looked_up.insert(unit.clone(), period.start);
+                    let periods = pending.without_result.entry(unit.clone()).or_default();
+                    push_bounded(periods, period, MAX_RUNS);
+                    self.has_work.notify_one();
+                }
+            }
+            // the runs whose end was just written still need their last line from the journal
             for run in log.runs {
                 let has_output = matches!(run.result, RunResult::Succeeded | RunResult::Failed);
                 let is_just_written = is_written(&unit, &RunUpdate::Latest(Some(run.clone())))

@@ -90,7 +90,9 @@ async fn stop_by_an_administrator_lasts_and_its_dependents_return_with_the_servi
     let queue = unit("queue.service");
     machine.launch(&[("queue.service", SLEEP)]).await;
     machine.launch(&dependents).await;
-    machine.launch(&[("crashed.service", HELPER)]).await;
+    // with After=, an early crash would earn another start
+    let crashed = HELPER.replace("After=", "#");
+    machine.launch(&[("crashed.service", &crashed)]).await;
     for name in [
         "fast.service",
         "slow.service",
@@ -100,9 +102,11 @@ async fn stop_by_an_administrator_lasts_and_its_dependents_return_with_the_servi
         machine.wait_until_running(name).await;
     }
     machine.systemd.crash(&unit("crashed.service"));
+    wait_for_activity(&mut machine, "crashed.service", Activity::Failed).await;
     stop_by_hand(&machine, "queue.service").await;
     tokio::time::sleep(Duration::from_secs(600)).await;
-    assert_eq!(machine.systemd.running().len(), 0);
+    let calls = machine.systemd.calls();
+    assert!(machine.systemd.running().is_empty(), "{calls:?}");
 
     machine.systemd.start(&queue).await.unwrap();
     for (name, _) in dependents {
@@ -287,4 +291,29 @@ async fn part_of_a_unit_runs_after_an_update_that_fails() {
         .launch(&[("vpn.service", &service("/bin/true"))])
         .await;
     wait_for_activity(&mut machine, "vpn-b.service", Activity::Running).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_that_succeeds_while_fleetd_is_down_gets_its_result_from_the_journal() {
+    let mut machine = TestMachine::start().await;
+    let job = "[Service]\nType=oneshot\nExecStart=/bin/sleep 100\n";
+    machine.launch(&[("job.service", job)]).await;
+    machine
+        .wait_for_active_state("job.service", "activating")
+        .await;
+    machine.kill_agent().await;
+    tokio::time::sleep(Duration::from_secs(101)).await;
+    machine.restart_agent().await;
+    tokio::time::sleep(Duration::from_secs(600)).await;
+
+    let logs = machine
+        .registry
+        .run_logs(&[unit("job.service")])
+        .await
+        .unwrap();
+    let runs = logs[&unit("job.service")]
+        .values()
+        .flat_map(|log| &log.runs);
+    let results = Vec::from_iter(runs.map(|run| run.result));
+    assert_eq!(results, [model::run::RunResult::Succeeded]);
 }

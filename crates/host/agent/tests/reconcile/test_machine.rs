@@ -42,7 +42,7 @@ pub(crate) struct TestMachine {
     pub(crate) directories: Directories,
     pub(crate) credentials: TestCredentials,
     pub(crate) contents: TestContents,
-    registry: Registry,
+    pub(crate) registry: Registry,
     leadership: Leadership,
     mirror: Mirror,
     agent_task: Option<JoinHandle<()>>,

@@ -8,6 +8,7 @@
 //! guard stops a revoked resource, locks new processes out, and kills the processes that are late.
 
 mod pause;
+mod podman_checks;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -328,3 +328,35 @@ fn a_paused_container_stays_healthy() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn the_check_of_podman_does_not_end_the_pause_of_a_writer() -> Result<()> {
+    run("quadlets-cut", 3, |cluster, registry| {
+        push(cluster, &registry, "box:1", "exec sleep 9999")?;
+        let options = "Volume=rows:/data\nHealthCmd=test -d /data\nHealthInterval=1s\nHealthRetries=3\n\
+                       HealthOnFailure=kill\n[X-Fleet]\nVolumeMode=replicate\nVolumeSize=256M\n";
+        cluster.write_unit("shop/db.container", &format!("{BOX}{options}"))?;
+        cluster.fleetctl("apply shop")?;
+        cluster.wait_for_votes()?;
+        cluster.wait_for_replicas("db")?;
+        let (machines, holder) = (cluster.lab.machines(), machine_of(cluster, "db.service")?);
+        let inspect = |format| holder.read(["podman", "inspect", "--format", format, "systemd-db"]);
+        let id = inspect("{{.Id}}")?;
+
+        machines.iter().try_for_each(Machine::cut)?;
+        let jobs = || holder.read(["systemctl", "list-jobs", "--full"]);
+        wait_for_text(&["fleet:pause-", id.trim(), "waiting"], jobs)?;
+        let last_checks = inspect("{{.State.Health.Log}}")?;
+        machines.iter().try_for_each(Machine::heal)?;
+        wait_for_output(cluster, "events db", "resumed")?;
+        wait_for_text(&["checked"], || {
+            ensure!(
+                inspect("{{.State.Health.Log}}")? != last_checks,
+                "no new check"
+            );
+            Ok("checked".to_owned())
+        })?;
+        ensure!(inspect("{{.Id}}")? == id);
+        Ok(())
+    })
+}

@@ -16,7 +16,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use unitfile::UnitName;
 
-use super::{Linux, belongs_to, log, set_read_only};
+use super::{Linux, belongs_to, log, podman_checks, set_read_only};
 use crate::Resource;
 use crate::freezer::{
     self, WATCHDOG_PROPERTIES, feed_watchdog, has_running_process, watched_process,
@@ -33,7 +33,7 @@ const WATCHDOG_INTERVAL: Duration = Duration::from_millis(100);
 /// What the guard must keep up during the pauses.
 #[derive(Default)]
 pub(super) struct Pauses {
-    /// For each unit, the task that feeds its watchdog.
+    /// For each unit, the tasks that feed its watchdog, and delay podman's checks.
     watchdogs: Mutex<BTreeMap<UnitName, JoinSet<()>>>,
     /// For each volume that is read-only, the writers outside of its units.
     closed: Mutex<BTreeMap<Resource, Vec<Pid>>>,
@@ -44,7 +44,8 @@ impl Linux {
         systemd::groups_of(self.bus, |service| belongs_to(unit, service))
     }
 
-    /// Freezes a unit, and feeds its watchdog so that systemd does not end it during the pause.
+    /// Freezes a unit, and feeds its watchdog so that systemd does not end it during the pause. podman
+    /// must not check it either.
     pub(super) fn pause_unit(&self, unit: &UnitName) {
         log(format!(
             "pausing {unit}: another machine could take it over"
@@ -62,6 +63,21 @@ impl Linux {
         let mut show = self.systemctl();
         show.args(["show", WATCHDOG_PROPERTIES, "--", unit.as_str()]);
         let mut task = JoinSet::new();
+        let groups = self.groups(unit);
+        if let Some(container) = groups
+            .iter()
+            .find_map(|(_, it)| podman_checks::container(it))
+        {
+            let (delay, unit) = (
+                podman_checks::delay(self.systemctl(), self.bus, container),
+                unit.clone(),
+            );
+            task.spawn(async move {
+                if let Err(error) = delay.await {
+                    log(format!("cannot delay podman's checks of {unit}: {error}"));
+                }
+            });
+        }
         task.spawn(async move {
             let properties = show.run(NO_LIMIT).await.unwrap_or_default();
             let Some(pid) = watched_process(&properties) else {

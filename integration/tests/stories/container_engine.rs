@@ -2,6 +2,7 @@
 
 mod classic;
 mod comparison;
+mod name_servers;
 mod ownership;
 
 use std::process::Stdio;

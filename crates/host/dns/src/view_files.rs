@@ -48,7 +48,18 @@ impl NameFiles {
     /// # Errors
     /// A file cannot be written, or the machine's units have too many different views.
     pub fn set_view(&self, unit: &UnitName, view: &View) -> io::Result<UnitView> {
-        let symlink = self.unit_link(unit);
+        self.link_view(&self.unit_link(unit), view)
+    }
+
+    /// Gives the containers of a unit a view that differs from that of its own processes.
+    ///
+    /// # Errors
+    /// As for [`Self::set_view`].
+    pub fn set_container_view(&self, unit: &UnitName, view: &View) -> io::Result<UnitView> {
+        self.link_view(&self.container_link(unit), view)
+    }
+
+    fn link_view(&self, symlink: &Path, view: &View) -> io::Result<UnitView> {
         symlink.parent().map_or(Ok(()), fs::create_dir_all)?;
         let _lock = self.lock()?;
         let mut views = self.views();
@@ -63,7 +74,7 @@ impl NameFiles {
                 number
             }
         };
-        os::file::replace_link(&symlink, self.view_directory(number))?;
+        os::file::replace_link(symlink, self.view_directory(number))?;
         Ok(UnitView {
             resolv_conf: symlink.join(RESOLV_CONF),
             podman_environment: symlink.join(PODMAN_ENVIRONMENT),
@@ -81,6 +92,7 @@ impl NameFiles {
     /// # Errors
     /// Its symlink cannot be removed.
     pub fn remove_view(&self, unit: &UnitName) -> io::Result<()> {
+        os::file::remove(self.container_link(unit))?;
         os::file::remove(self.unit_link(unit))
     }
 
@@ -162,6 +174,10 @@ impl NameFiles {
     fn unit_link(&self, unit: &UnitName) -> PathBuf {
         let name = Hash::of(unit.as_str()).to_string();
         self.directory.join("units").join(name)
+    }
+
+    fn container_link(&self, unit: &UnitName) -> PathBuf {
+        self.unit_link(unit).with_extension("container")
     }
 
     fn view_directory(&self, number: usize) -> PathBuf {

@@ -68,10 +68,10 @@ fn is_entered_and_has_the_names(cluster: &Cluster) -> Result<()> {
     wait_for_starts(cluster, 1)?;
     let machine = cluster.machine(&cluster.wait_active("ledger.service")?)?;
     let outside = cluster.fleetctl("exec ledger cat /etc/machine-id 2>&1")?;
-    ensure!(
-        outside.contains(machine.id()) && outside.contains("--container enters"),
-        "{outside}"
-    );
+    ensure!(outside.trim() == machine.id(), "{outside}");
+    let on_terminal = ["script", "-qec", "fleetctl exec ledger true", "/dev/null"];
+    let hint = machine.read(on_terminal)?;
+    ensure!(hint.contains("--container enters"), "{hint}");
     let lookup = "exec --container ledger nslookup -type=a ledger.fleet.internal";
     wait_for_output(cluster, lookup, &machine.address().to_string())
 }

@@ -68,7 +68,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let terminal = tty::describe().filter(|_| !options.no_terminal);
     let has_terminal = terminal.is_some();
-    if !options.container {
+    // in a pipe, the error output is only that of the command
+    if !options.container && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
         mention_container(client, &unit).await;
     }
     let start = Start {

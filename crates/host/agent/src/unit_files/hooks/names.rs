@@ -7,6 +7,7 @@
 //! how to answer that unit. The *resolver* is a fixed address for programs whose own configuration
 //! names a DNS server.
 
+mod docker;
 mod filter;
 mod mentions;
 
@@ -125,7 +126,13 @@ impl UnitFiles {
             drop_in += &format!("RestrictNetworkInterfaces={RELAY_INTERFACE}\n");
         }
         if let Some(commands) = self.commands_with_names(version, credentials) {
-            drop_in += &format!("{}ExecStart=\n", container_options(&unit_view));
+            let own_view = docker::container_view(&commands, &view);
+            let own_view = own_view.map(|view| files.set_container_view(name, &view));
+            let own_view = own_view
+                .transpose()
+                .or_file_error("write to", files.path())?;
+            let options = container_options(own_view.as_ref().unwrap_or(&unit_view));
+            drop_in += &format!("{options}ExecStart=\n");
             drop_in.extend(commands.iter().map(|it| format!("ExecStart={it}\n")));
         }
         drop_in += &match quadlet {

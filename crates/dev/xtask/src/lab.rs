@@ -109,6 +109,9 @@ struct UpOptions {
     /// Boot a minimal Debian with its own programs and apt, and without fleet
     #[arg(long, value_name = "RELEASE", num_args = 0..=1, require_equals = true, default_missing_value = integration::BARE_DEBIAN)]
     bare: Option<String>,
+    /// Give the new machines Docker's engine, instead of a script that stands in for it
+    #[arg(long, conflicts_with = "bare")]
+    docker: bool,
     /// Add a line to fleet.conf of the new machines, such as agent_ttl=5s
     #[arg(long, value_name = "LINE", conflicts_with = "bare")]
     conf: Vec<String>,
@@ -154,6 +157,10 @@ fn up(name: &str, options: &UpOptions) -> Result<()> {
     };
     if !options.rented.is_empty() {
         lab = lab.with_router(&options.rented)?;
+    }
+    if options.docker {
+        deps::ensure(&[&["docker.io"]])?;
+        lab = lab.with_docker()?;
     }
     if let Some(codename) = &options.bare {
         deps::ensure(&[deps::RELEASES])?;

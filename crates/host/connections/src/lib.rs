@@ -4,10 +4,12 @@
 //! | module | runs in | |
 //! |---|---|---|
 //! | `publish` | fleetd | records where the units of this machine listen |
+//! | `owners` | fleetd | decides which unit a socket belongs to |
 //! | `follow` | fleetd | decides when a task is due |
 //! | `task` | that task | ends and probes the connections in all network namespaces |
 
 mod follow;
+mod owners;
 mod publish;
 mod task;
 

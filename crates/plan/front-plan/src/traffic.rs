@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api_types::v2::{RequestCounts, Sample, Traffic};
 use model::domain::Domain;
+use percent_encoding::percent_decode_str;
 
 use crate::request_log::{Reader, Target};
 use crate::server_errors::Recent;
@@ -89,12 +90,11 @@ impl Counter {
     /// Finds the domain of a request. As in Caddy, the port and the case do not matter.
     fn find(&mut self, target: &Target<'_>) -> Option<&mut Counted> {
         let host = target.host.split(':').next()?.to_ascii_lowercase();
+        let path = matched_path(&target.uri);
         let is_below = |prefix: &str| {
-            target
-                .uri
-                .split_at_checked(prefix.len())
+            path.split_at_checked(prefix.len())
                 .is_some_and(|(head, rest)| {
-                    head.eq_ignore_ascii_case(prefix) && (rest.is_empty() || rest.starts_with('/'))
+                    head.eq_ignore_ascii_case(prefix) && rest.starts_with('/')
                 })
         };
         let mut domains = self.hosts.get_mut(&host)?.iter_mut();
@@ -143,6 +143,21 @@ impl Counter {
 
 fn end_of_minute(time: u64) -> u64 {
     (time / MINUTE + 1) * MINUTE
+}
+
+/// Returns the path of a request as Caddy matches it, with a slash at its end.
+fn matched_path(uri: &str) -> String {
+    let absolute = uri.split_once("://").filter(|_| !uri.starts_with('/'));
+    let path = absolute.map_or(uri, |(_, rest)| rest.trim_start_matches(|c| c != '/'));
+    let (decoded, mut segments) = (percent_decode_str(path).decode_utf8_lossy(), Vec::new());
+    for segment in decoded.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            name => segments.push(name),
+        }
+    }
+    format!("/{}/", segments.join("/"))
 }
 
 #[cfg(test)]
@@ -201,6 +216,18 @@ mod tests {
         assert_eq!(counter.take_recent().len(), 0);
         counter.set_domains(Vec::from_iter(Domain::parse(SHOP)));
         assert_eq!(totals(&counter), [[3, 0, 0]]);
+    }
+
+    #[test]
+    fn a_path_is_read_as_caddy_reads_it() {
+        for uri in [
+            "//api/x",
+            "/%61pi/x/",
+            "/a/../api/./x",
+            "http://shop.test/api/x",
+        ] {
+            assert_eq!(matched_path(uri), "/api/x/");
+        }
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl Visitor {
             all => format!("Cookie: {all}\r\n"),
         };
         format!(
-            "GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetd-health-check\r\nAccept: */*\r\n{cookie}Connection: close\r\n\r\n"
+            "GET {target} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetd-health-check\r\nAccept: text/html,*/*;q=0.8\r\n{cookie}Connection: close\r\n\r\n"
         )
     }
 

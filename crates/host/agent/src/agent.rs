@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use address::AddressFiles;
 use model::UnitState;
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
+use crate::blocking::run_blocking;
 use crate::claims::Claims;
 use crate::containers::Containers;
 use crate::content_source::ContentSource;
@@ -94,6 +96,9 @@ impl Agent {
         fence.check_guard().await;
         if files.adopt()? {
             systemd.reload().await?;
+        }
+        if files.has_late_units() {
+            tokio::spawn(mark_late_units(Arc::downgrade(&files), systemd.clone()));
         }
         Box::pin(files.recover_data(&*systemd)).await?;
         remove_leftovers(&*systemd, &files).await;
@@ -213,5 +218,19 @@ impl Agent {
         let addresses = versions.flat_map(|version| &version.spec.requirements.addresses);
         let mut grants = addresses.filter_map(|address| files.read_grant(address.ip()));
         grants.any(|grant| grant.until > boot_time())
+    }
+}
+
+/// Completes the upgrade of the units with containers that were starting during it.
+async fn mark_late_units(files: Weak<UnitFiles>, systemd: Arc<dyn Systemd>) {
+    const PAUSE: Duration = Duration::from_secs(2);
+    while let Some(files) = files.upgrade().filter(|it| it.has_late_units()) {
+        let marked = run_blocking(move || files.mark_late_units()).await;
+        if matches!(marked, Ok(Ok(true)))
+            && let Err(error) = systemd.reload().await
+        {
+            tracing::warn!(%error, "cannot give systemd the drop-ins of units with containers");
+        }
+        tokio::time::sleep(PAUSE).await;
     }
 }

@@ -2,20 +2,23 @@
 //!
 //! systemd ends only the engine's command line, and not the container. These commands are part of the
 //! service's own start and stop, so they keep its order and its time limit, and need no daemon.
+//!
+//! They print nothing, because the service's output may be a file with its results.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use model::container::{Container, Engine, OWNERS_DIRECTORY};
-use model::fence::DEFAULT_STOP_TIMEOUT;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use os::command;
 use os::program::Run;
 use systemd::{ContainerUnits, running_containers};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The command of fleetd that calls [`run`].
 pub const COMMAND: &str = "containers";
@@ -24,12 +27,16 @@ pub const COMMAND: &str = "containers";
 pub(crate) const CLEAN: &str = "clean";
 /// `attach UNIT ENGINE:NAME` gives a unit the existing container that it is about to start.
 pub(crate) const ATTACH: &str = "attach";
-/// `stop UNIT SECONDS` ends the containers of a unit. `SECONDS` is its stop timeout; without one, the
-/// timeout of each container counts.
+/// `stop UNIT [sets-timeout]` ends the containers of a unit. They get its stop timeout if its file or a
+/// drop-in sets one. Otherwise each has its own, which is ten seconds by default.
 pub(crate) const STOP: &str = "stop";
 /// The same, unless the unit has ended by itself, and has succeeded.
 pub(crate) const STOP_UNLESS_FINISHED: &str = "stop-unless-finished";
 
+pub(crate) const SETS_TIMEOUT: &str = "sets-timeout";
+
+/// The stop timeout that stands for `infinity`: the engines take no such word.
+const ENDLESS: Duration = Duration::from_secs(20 * 24 * 3600);
 /// The part of the stop timeout that is left for SIGKILL and for the engine's records, at most. podman
 /// waits five seconds for a monitor that systemd has killed.
 const RESERVE: Duration = Duration::from_secs(8);
@@ -37,28 +44,43 @@ const CLEAN_TIMEOUT: Duration = Duration::from_secs(20);
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// Carries out a command.
-///
-/// # Errors
-/// The arguments are malformed, or a container does not end.
+/// Carries out a command. A failure does not fail the unit.
 #[boxed::future]
-pub async fn run(arguments: &[String]) -> io::Result<()> {
+pub async fn run(arguments: &[String]) {
     let invalid = || io::Error::other(format!("invalid arguments: {arguments:?}"));
-    match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
+    let result = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         [CLEAN, unit] => clean(unit).await,
-        [ATTACH, unit, name] => attach(unit, &Container::parse(name).ok_or_else(invalid)?),
+        [ATTACH, unit, name] => Container::parse(name)
+            .ok_or_else(invalid)
+            .and_then(|it| attach(unit, &it)),
         [STOP_UNLESS_FINISHED, unit, ..] if has_finished(unit).await => Ok(()),
-        [STOP | STOP_UNLESS_FINISHED, unit] => stop(unit, None).await,
-        [STOP | STOP_UNLESS_FINISHED, unit, seconds] => {
-            let seconds = seconds.parse().map_err(|_| invalid())?;
-            stop(unit, Some(Duration::from_secs(seconds))).await
+        [STOP | STOP_UNLESS_FINISHED, unit, ref rest @ ..] => {
+            stop(unit, rest == [SETS_TIMEOUT]).await
         }
         _ => Err(invalid()),
+    };
+    if let Err(error) = result {
+        log(&format!("cannot handle the unit's containers: {error}"));
     }
 }
 
+/// Writes to the unit's journal.
+fn log(message: &str) {
+    let entry = format!(
+        "SYSLOG_IDENTIFIER=fleetd\nMESSAGE={}\n",
+        message.replace('\n', " ")
+    );
+    _ = UnixDatagram::unbound()
+        .and_then(|it| it.send_to(entry.as_bytes(), "/run/systemd/journal/socket"));
+}
+
+/// The directory with the containers that a unit owns without a mark.
+fn unmarked(unit: &str) -> PathBuf {
+    Path::new("/run/fleet").join(OWNERS_DIRECTORY).join(unit)
+}
+
 fn attach(unit: &str, named: &Container) -> io::Result<()> {
-    let owners = Path::new("/run/fleet").join(OWNERS_DIRECTORY).join(unit);
+    let owners = unmarked(unit);
     let was_running = running_containers(unit);
     let Some(container) = ContainerUnits::of(|_| false).resolve(named) else {
         return Ok(());
@@ -88,16 +110,36 @@ async fn has_finished(unit: &str) -> bool {
     })
 }
 
-async fn stop(unit: &str, stop_timeout: Option<Duration>) -> io::Result<()> {
-    let (began, limit) = (Instant::now(), stop_timeout.unwrap_or(DEFAULT_STOP_TIMEOUT));
+/// Reads a time limit of systemd, or of a unit; none if systemd does not answer.
+async fn time_limit(arguments: &[&str]) -> Option<Duration> {
+    let mut show = command!("systemctl", "show", "--value");
+    let text = show.args(arguments).run(SYSTEMCTL_TIMEOUT).await.ok()?;
+    let seconds = model::parse_time_span(text.trim()).map(Duration::from_secs);
+    Some(seconds.unwrap_or(ENDLESS).min(ENDLESS))
+}
+
+async fn stop(unit: &str, sets_timeout: bool) -> io::Result<()> {
+    if !running_containers(unit).is_empty() {
+        end_containers(unit, sets_timeout).await;
+    }
+    // another program may start them next
+    os::file::entries(unmarked(unit)).try_for_each(|file| os::file::remove(file.path()))
+}
+
+async fn end_containers(unit: &str, sets_timeout: bool) {
+    let began = Instant::now();
+    let default = time_limit(&["--property=DefaultTimeoutStopUSec"]).await;
+    let limit = time_limit(&["--property=TimeoutStopUSec", "--", unit]).await;
+    let is_set = sets_timeout || limit != default;
+    let limit = limit.unwrap_or(model::fence::DEFAULT_STOP_TIMEOUT);
     let reserve = RESERVE.min(limit / 3);
     let patience = limit - reserve;
-    let seconds = stop_timeout.map(|_| format!("-t={}", patience.as_secs()));
+    let seconds = is_set.then(|| format!("-t={}", patience.as_secs()));
     let arguments = Vec::from_iter(["stop"].into_iter().chain(seconds.as_deref()));
     let ask_engine = async |(container, processes): (Container, Vec<Pid>)| {
-        println!("stopping the container {:.12}", container.name());
+        log(&format!("stopping the container {:.12}", container.name()));
         if let Err(error) = call(&container, &arguments).await {
-            println!("sending SIGTERM to its processes: {error}");
+            log(&format!("sending SIGTERM to its processes: {error}"));
             send(Signal::SIGTERM, processes);
         }
     };
@@ -115,8 +157,7 @@ async fn stop(unit: &str, stop_timeout: Option<Duration>) -> io::Result<()> {
         }
     };
     // end before systemd's limit, which would fail the unit
-    _ = tokio::join!(timeout(limit - reserve / 4, asked), ended);
-    Ok(())
+    _ = tokio::join!(timeout_at(began + limit - reserve / 4, asked), ended);
 }
 
 /// Ignores a failure: a process may just have ended.
@@ -128,18 +169,17 @@ fn send(signal: Signal, processes: impl IntoIterator<Item = Pid>) {
 /// killed with the unit, and then fails at its first attempt.
 async fn clean(unit: &str) -> io::Result<()> {
     let units = ContainerUnits::of(|name| name == unit).with_earlier_runs();
+    let (removal, mut spared) = (
+        ["rm", "--force", "--volumes"],
+        BTreeSet::from_iter(units.running().into_keys()),
+    );
     let removal = async {
-        loop {
-            let mut ended = units.temporary();
-            let running = units.running();
-            ended.retain(|it| !running.contains_key(it) && is_up(it.engine));
-            let Some(container) = ended.first() else {
-                return;
-            };
-            if call(container, &["rm", "--force", "--volumes"])
-                .await
-                .is_err()
-            {
+        while let Some(container) = (&units.temporary() - &spared).pop_first() {
+            // a container that runs need not have a control group of its own
+            let status = call(&container, &["inspect", "--format={{.State.Status}}"]).await;
+            if !status.is_ok_and(|it| !["running", "paused"].contains(&it.trim())) {
+                spared.insert(container);
+            } else if call(&container, &removal).await.is_err() {
                 sleep(POLL_PAUSE).await;
             }
         }
@@ -148,13 +188,13 @@ async fn clean(unit: &str) -> io::Result<()> {
 }
 
 /// Runs a command of the engine for a container.
-async fn call(container: &Container, arguments: &[&str]) -> io::Result<()> {
+async fn call(container: &Container, arguments: &[&str]) -> io::Result<String> {
     if !is_up(container.engine) {
         return Err(io::Error::other("dockerd is down"));
     }
     let mut command = command!(container.engine.program());
     command.args(arguments).arg(container.name());
-    command.run(os::program::NO_LIMIT).await.map(drop)
+    command.run(os::program::NO_LIMIT).await
 }
 
 /// A command would start a dockerd that is down, through its socket. With `live-restore`, its containers

@@ -121,15 +121,15 @@ impl ContainerUnits {
             return Some(unit);
         }
         let mark = self.files.mark(container)?;
-        let (name, run) = mark
-            .split_once('/')
-            .map_or((&*mark, None), |(name, run)| (name, Some(run)));
+        let [name, kind, run] = Vec::from_iter(mark.split('/'))[..] else {
+            return None;
+        };
         // a shell removes the backslashes from a name such as `a\x2db.service`
         let is_named = |unit: &&String| *unit == name || unit.replace('\\', "") == name;
         let unit = self.units.keys().find(is_named)?;
-        let run = run.filter(|_| !self.has_earlier_runs);
-        run.is_none_or(|run| self.invocation(unit).is_some_and(|it| it == run))
-            .then_some(unit)
+        let is_current = || self.invocation(unit).is_some_and(|it| it == run);
+        let is_owned = kind != "job" || self.has_earlier_runs || is_current();
+        (is_owned && !self.files.image_has_mark(container, &mark)).then_some(unit)
     }
 }
 
@@ -156,7 +156,7 @@ mod tests {
         };
         let owner = |letter: &str, mark: &str| {
             let id = letter.repeat(64);
-            let text = format!(r#"{{"Name": "/web", "Config": {{"Env": ["{mark}"]}}}}"#);
+            let text = format!(r#"{{"Image": "sha256:{id}", "Config": {{"Env": ["{mark}"]}}}}"#);
             let files = directory(&format!("var/lib/docker/containers/{id}"));
             fs::write(files.join("config.v2.json"), text).unwrap();
             let units = ContainerUnits::below(root.path(), |_| true);
@@ -169,10 +169,24 @@ mod tests {
         let link = directory("run/systemd/units").join("invocation:web.service");
         std::os::unix::fs::symlink("now", link).unwrap();
         let web = Some("web.service".to_owned());
-        assert_eq!(owner("a", "FLEET_UNIT=web.service"), web);
-        assert_eq!(owner("b", "FLEET_UNIT=web.service/now"), web);
-        assert_eq!(owner("c", "FLEET_UNIT=web.service/earlier"), None);
+        assert_eq!(
+            owner("a", "FLEET_CONTAINER_OWNER=web.service/service/earlier"),
+            web
+        );
+        assert_eq!(owner("b", "FLEET_CONTAINER_OWNER=web.service/job/now"), web);
+        assert_eq!(
+            owner("c", "FLEET_CONTAINER_OWNER=web.service/job/earlier"),
+            None
+        );
         assert_eq!(owner("d", "NAME=web.service"), None);
+        let images = directory("var/lib/docker/image/overlay2/imagedb/content/sha256");
+        let committed = "FLEET_CONTAINER_OWNER=web.service/service/old";
+        fs::write(images.join("f".repeat(64)), format!(r#"["{committed}"]"#)).unwrap();
+        assert_eq!(owner("f", committed), None);
+        assert_eq!(
+            owner("f", "FLEET_CONTAINER_OWNER=web.service/service/now"),
+            web
+        );
         assert_eq!(owner("e", "ADOPTED=yes"), web);
     }
 }

@@ -226,7 +226,7 @@ mod tests {
         for directory in [&container, &owners] {
             fs::create_dir_all(directory).unwrap();
         }
-        let settings = r#"{"Config": {"Env": ["FLEET_UNIT=web@1.service"]}}"#;
+        let settings = r#"{"Config": {"Env": ["FLEET_CONTAINER_OWNER=web@1.service/service/1"]}}"#;
         fs::write(container.join("config.v2.json"), settings).unwrap();
         for (group, populated) in [
             (format!("docker-{id}.scope").as_str(), 1),

@@ -7,9 +7,9 @@
 
 use std::fmt;
 
-/// The variable in a container's environment that is its mark: `UNIT`, or `UNIT/INVOCATION_ID` for a
-/// job, which owns a container only during the run that has created it.
-pub const MARK: &str = "FLEET_UNIT";
+/// The variable in a container's environment that is its mark: `UNIT/service/INVOCATION_ID`. With `job` in
+/// the middle, the unit owns the container only during the run that has created it.
+pub const MARK: &str = "FLEET_CONTAINER_OWNER";
 
 /// The directory in `/run/fleet` that has a directory for each unit that runs containers. That has a file
 /// for each container that the unit owns without a mark, named by its ID.

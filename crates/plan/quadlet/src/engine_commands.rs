@@ -36,8 +36,11 @@ const SWITCHES: [&str; 9] = [
 /// The options whose commands start a service.
 pub(crate) const START_OPTIONS: [&str; 3] = ["ExecStartPre", "ExecStart", "ExecStartPost"];
 
-/// With one of these variables, programs or options, a command may reach the engine of another machine.
-const OTHER_ENGINE: [&str; 12] = [
+/// With one of these variables, programs or options, a command may reach the engine of another machine, or
+/// another store of containers.
+const OTHER_ENGINE: [&str; 14] = [
+    "--root",
+    "--runroot",
     "DOCKER_HOST",
     "DOCKER_CONTEXT",
     "CONTAINER_HOST",
@@ -95,7 +98,7 @@ pub fn engine_commands(unit: &UnitName, file: &UnitFile) -> Vec<EngineCommand> {
         .iter()
         .flat_map(|option| lines_of(file, option))
     {
-        let expanded = with_variables(line, file);
+        let expanded = with_variables(line, file).to_ascii_lowercase();
         if PROGRAMS.iter().any(|it| expanded.contains(it)) && Quadlet::of(file).is_none() {
             let is_local = !may_be_remote(line, file);
             // the text does not show the commands that a variable contains
@@ -145,16 +148,22 @@ pub(crate) fn commands(line: &str, file: &UnitFile) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// Splits a script at `;`, `&` and `|`, except within quotes. `$(...)` is reduced to `$`, so that
-/// nothing inside it splits a command or a word.
+/// Splits a script at `;`, `&` and `|`, except within quotes. `$(...)` becomes a script of its own, and
+/// leaves `$`, so that nothing inside it splits a command or a word.
 fn split_script(script: &str) -> Vec<String> {
     let (mut commands, mut command) = (Vec::new(), String::new());
-    let (mut quote, mut depth) = (None, 0_usize);
+    let (mut quote, mut depth, mut inner) = (None, 0_usize, String::new());
     for char in script.chars() {
         match char {
-            '(' if depth > 0 || command.ends_with('$') => depth += 1,
-            ')' if depth > 0 => depth -= 1,
-            _ if depth > 0 => {}
+            '(' if depth == 0 && command.ends_with('$') => depth = 1,
+            ')' if depth == 1 => {
+                depth = 0;
+                commands.extend(split_script(&std::mem::take(&mut inner)));
+            }
+            _ if depth > 0 => {
+                depth = depth + usize::from(char == '(') - usize::from(char == ')');
+                inner.push(char);
+            }
             ';' | '&' | '|' if quote.is_none() => commands.push(std::mem::take(&mut command)),
             _ => {
                 if quote == Some(char) {
@@ -227,6 +236,11 @@ fn find_program(words: &[String]) -> Option<(usize, &'static str)> {
     words.iter().enumerate().find_map(|(position, word)| {
         let name = word.rsplit('/').next()?;
         let name = name.trim_start_matches(['-', '+', '!', '@', ':']);
+        // a variable from a file, such as `${DOCKER}`
+        let variable = name
+            .strip_prefix('$')
+            .map(|it| it.trim_matches(['$', '{', '}']).to_ascii_lowercase());
+        let name = variable.as_deref().unwrap_or(name);
         Some((
             position,
             PROGRAMS.into_iter().find(|program| *program == name)?,
@@ -258,8 +272,11 @@ fn read_command(words: &[String]) -> Option<(&str, EngineCommand)> {
         return None;
     }
     let options = Invocation::parse(rest);
-    // with `--cgroups=split`, the container stays in the unit's control group
-    if options.values("--cgroups").any(|mode| mode == "split") {
+    // with these modes, the container stays in the unit's control group
+    if options
+        .values("--cgroups")
+        .any(|mode| ["split", "disabled"].contains(&mode))
+    {
         return None;
     }
     let attaches = |word: &String| ["-a", "-ai", "-ia", "--attach"].contains(&word.as_str());
@@ -328,6 +345,9 @@ mod tests {
                 "sh -c '${DOCKER} run b'\nEnvironment=DOCKER=/bin/docker",
                 "marked",
             ),
+            ("sh -c '${DOCKER} run b'", "marked"),
+            ("sh -c 'docker wait $$(docker run -d b)'", "marked,detached"),
+            ("podman --root /srv/containers run b", "unknown"),
             ("docker start -a %p-%i", "docker:web-1"),
             ("docker start a", "unknown,detached"),
             (

@@ -26,18 +26,31 @@ pub fn marked_commands(unit: &UnitName, file: &UnitFile) -> Vec<(&'static str, S
         .collect()
 }
 
+/// Returns the commands of `ExecStopPost=`.
+pub fn commands_after_stop(file: &UnitFile) -> Vec<&str> {
+    lines_of(file, "ExecStopPost")
+}
+
+/// Whether each command of a service empties its output file, so that one after the last would erase it.
+pub fn truncates_output(file: &UnitFile) -> bool {
+    let target = |option| file.values("Service", option).last().unwrap_or_default();
+    ["StandardOutput", "StandardError"]
+        .into_iter()
+        .any(|it| target(it).starts_with("truncate:"))
+}
+
 /// Returns a command line of a service with the unit's mark, unless it may reach another machine.
 pub fn marked_line(unit: &UnitName, file: &UnitFile, line: &str) -> String {
     if may_be_remote(line, file) {
         return line.to_owned();
     }
     let is_job = Kind::of(unit, file) == Kind::Job { remains: false };
-    let run = if is_job && expands_variables(line) {
-        "/${INVOCATION_ID}"
-    } else {
-        ""
+    let mark = match (expands_variables(line), is_job) {
+        (true, true) => "%n/job/${INVOCATION_ID}",
+        (true, false) => "%n/service/${INVOCATION_ID}",
+        (false, _) => "%n/service/",
     };
-    with_mark(line, &format!("%n{run}"))
+    with_mark(line, mark)
 }
 
 pub(crate) fn with_mark(line: &str, value: &str) -> String {
@@ -65,13 +78,21 @@ fn with_option(line: &str, engines: &[&str], verbs: &[&str], option: &str) -> St
     let positions = Vec::from_iter((0..pieces.len()).filter(is_word));
     let words = Vec::from_iter(positions.iter().map(|index| pieces[*index].trim()));
     let mut adapted = Vec::from_iter(pieces.iter().map(|piece| (*piece).to_owned()));
-    for (index, word) in words.iter().enumerate() {
-        // `${DOCKER}` counts too
+    // `${DOCKER}` counts too
+    let is_engine = |word: &str| {
         let name = word.trim_end_matches(['}', '"']).to_ascii_lowercase();
-        if engines.iter().any(|engine| name.ends_with(engine))
+        engines.iter().any(|engine| name.ends_with(engine))
+    };
+    // the arguments of a container may look like a command, as in `-v /bin/docker:/bin/docker image run`
+    let mut is_argument = false;
+    for (index, word) in words.iter().enumerate() {
+        is_argument &= !word.contains([';', '&', '|', '(']);
+        if !is_argument
+            && is_engine(word)
             && let Some(verb) = subcommand(&words[index + 1..]).map(|it| index + 1 + it)
             && verbs.contains(&words[verb])
         {
+            is_argument = true;
             adapted[positions[verb]] = format!(
                 "{} {option}{}",
                 words[verb],
@@ -156,15 +177,21 @@ mod tests {
             ),
             [
                 "ExecStartPre=-docker rm a",
-                "ExecStartPre=docker create --env=FLEET_UNIT=%n b",
+                "ExecStartPre=docker create --env=FLEET_CONTAINER_OWNER=%n/service/${INVOCATION_ID} b",
                 "ExecStart=docker start -a a"
             ]
         );
         assert_eq!(
             marked("Type=oneshot\nExecStart=sh -c 'podman --log-level debug container run a run'"),
             [
-                "ExecStart=sh -c 'podman --log-level debug container run --env=FLEET_UNIT=%n/${INVOCATION_ID} a run'"
+                "ExecStart=sh -c 'podman --log-level debug container run --env=FLEET_CONTAINER_OWNER=%n/job/${INVOCATION_ID} a run'"
             ]
+        );
+        assert_eq!(
+            marked("ExecStart=:sh -c 'docker run -v /a/docker --rm run; docker run b'")[0]
+                .matches("--env")
+                .count(),
+            2
         );
         for other in [
             "ExecStart=docker -H far run a",

@@ -51,7 +51,9 @@ mod uses;
 
 pub use context::BuildContext;
 pub use engine_commands::{EngineCommand, Ownership, engine_commands, has_detached_container};
-pub use engine_options::{marked_commands, marked_line, starts_with_names};
+pub use engine_options::{
+    commands_after_stop, marked_commands, marked_line, starts_with_names, truncates_output,
+};
 pub use files_apart::{FILES_APART, with_files_apart};
 pub use health::check_command;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference};

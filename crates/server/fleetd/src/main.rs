@@ -65,10 +65,10 @@ fn main() -> ExitCode {
             });
         }
         Ok(args::Command::Containers(arguments)) => {
-            return run_service(
-                c"fleet-container",
-                agent::container_commands::run(&arguments),
-            );
+            return run_service(c"fleet-container", async {
+                agent::container_commands::run(&arguments).await;
+                Ok(())
+            });
         }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));

@@ -57,6 +57,7 @@ fn protections_reach_the_containers_of_a_unit() -> Result<()> {
     with_docker("owners", 3, &fleet()?, |cluster, machine| {
         a_dead_container_is_not_ready(cluster)?;
         a_hung_container_is_replaced(cluster, machine)?;
+        a_job_keeps_its_output(cluster, machine)?;
         containers_stop_in_order(cluster, machine)?;
         fenced_containers_end(cluster, machine)
     })
@@ -85,9 +86,34 @@ fn a_hung_container_is_replaced(cluster: &Cluster, machine: &Machine) -> Result<
     )?;
     cluster.fleetctl("start hung.service")?;
     let first = id(machine, "hung")?;
+    // an image of the container has its mark
+    let copy = "docker commit hung debug; docker run -d --name admin debug sleep 999";
+    machine.read(["sh", "-ec", copy])?;
     machine.freeze("httpd")?;
     wait_for_id(machine, "hung", |id| !id.is_empty() && id != first)?;
+    ensure!(
+        !id(machine, "admin")?.is_empty(),
+        "the administrator's container was stopped"
+    );
     cluster.fleetctl("destroy hung").map(drop)
+}
+
+fn a_job_keeps_its_output(cluster: &Cluster, machine: &Machine) -> Result<()> {
+    for mode in ["truncate", "file"] {
+        let job = format!(
+            "Type=oneshot\nStandardOutput={mode}:/root/{mode}\nExecStart=docker run --rm box sh -c 'echo dump'"
+        );
+        write(cluster, mode, &job, "")?;
+        cluster.fleetctl(&format!("start {mode}.service"))?;
+        wait_for_text(&["inactive"], || {
+            machine.property(&format!("{mode}.service"), "ActiveState")
+        })?;
+        ensure!(
+            machine.read_file(format!("/root/{mode}"))? == b"dump\n",
+            "{mode}: lost the output"
+        );
+    }
+    Ok(())
 }
 
 fn containers_stop_in_order(cluster: &Cluster, machine: &Machine) -> Result<()> {
@@ -162,6 +188,10 @@ fn an_upgrade_adopts_the_containers_that_run() -> Result<()> {
                 cluster.fleetctl(&format!("start {name}.service"))?;
             }
             wait_for_id(machine, "attached", |id| !id.is_empty())?;
+            let job = "Type=oneshot\nExecStart=docker run --rm --name first -v /out:/out box sh -c 'until [ -e /out/go ]; do sleep 0.2; done'\nExecStart=/bin/touch /out/second";
+            write(cluster, "job", job, "")?;
+            cluster.fleetctl("start --no-block job.service")?;
+            wait_for_id(machine, "first", |id| !id.is_empty())?;
             let all = || machine.read(["docker", "ps", "--quiet"]);
             let before = all()?;
             cluster.replace_fleet("m1", Fleet::built()?)?;
@@ -170,6 +200,14 @@ fn an_upgrade_adopts_the_containers_that_run() -> Result<()> {
                 wait_for_text(&["\"ready\""], || machine.read(["cat", &verdict]))?;
             }
             ensure!(all()? == before, "a container was restarted");
+            // a job that runs during the upgrade keeps its commands until it has ended
+            machine.write_file("/out/go", "")?;
+            let files = [
+                "ls",
+                "/out/second",
+                "/etc/systemd/system/job.service.d/00-fleet-containers.conf",
+            ];
+            wait_for("the job's second command", TIMEOUT, || machine.read(files))?;
             cluster.fleetctl("stop attached detached")?;
             let left = all()?;
             ensure!(left.lines().count() == 1, "{left}");

@@ -59,6 +59,10 @@ pub(super) fn problems(unit: &DesiredUnit) -> Vec<(&'static str, String)> {
             ));
         }
     }
+    if quadlet::truncates_output(file) && commands.iter().any(EngineCommand::is_known) {
+        let message = "the container may outlive the unit's stop: with truncate:, a further command would erase the unit's output; redirect it in a shell, or use append:";
+        problems.push(("", message.to_owned()));
+    }
     let ends_at_once = !is_job
         && !file.is_enabled("Service", "RemainAfterExit")
         && !commands.is_empty()

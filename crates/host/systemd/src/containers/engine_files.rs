@@ -27,6 +27,8 @@ pub(super) struct EngineFiles {
 struct PodmanEntry {
     id: String,
     #[serde(default)]
+    image: String,
+    #[serde(default)]
     names: Vec<String>,
 }
 
@@ -83,20 +85,57 @@ impl EngineFiles {
             named.engine == Engine::Docker && settings["Name"] == format!("/{}", named.name())
         });
         of_docker.or_else(|| {
-            // the containers that were started with `--rm` are in the second list
-            let lists = self
-                .directories(Engine::Podman)
-                .iter()
-                .flat_map(|directory| {
-                    ["containers.json", "volatile-containers.json"].map(|list| directory.join(list))
-                });
-            let mut entries = lists
-                .filter_map(|list| read_json::<Vec<PodmanEntry>>(&list))
-                .flatten();
-            let entry =
-                entries.find(|entry| entry.names.iter().any(|name| name == named.name()))?;
+            let entry = self
+                .podman_entries()
+                .find(|entry| entry.names.iter().any(|name| name == named.name()))?;
             Container::new(Engine::Podman, &entry.id)
         })
+    }
+
+    /// Whether a container has its mark from its image, as after `docker commit`.
+    pub(super) fn image_has_mark(&self, container: &Container, mark: &str) -> bool {
+        let files = || -> Option<Vec<PathBuf>> {
+            let directory = self.directory(container)?;
+            let data = directory.parent()?.parent()?;
+            Some(match container.engine {
+                Engine::Docker => {
+                    let settings = self.read(container, "config.v2.json")?;
+                    let image = settings["Image"].as_str()?.replace(':', "/");
+                    let drivers = os::file::entries(data.join("image"));
+                    drivers
+                        .map(|it| it.path().join("imagedb/content").join(&image))
+                        .collect()
+                }
+                Engine::Podman => {
+                    let image = self
+                        .podman_entries()
+                        .find(|it| it.id == container.name())?
+                        .image;
+                    let images = os::file::entries(data).map(|it| it.path().join(&image));
+                    let images = images.filter(|_| is_id(&image));
+                    images
+                        .flat_map(os::file::entries)
+                        .map(|it| it.path())
+                        .collect()
+                }
+            })
+        };
+        let assignment = format!("\"{MARK}={mark}\"");
+        let mut texts = files().into_iter().flatten().flat_map(fs::read_to_string);
+        texts.any(|text| text.contains(&assignment))
+    }
+
+    /// The containers that were started with `--rm` are in the second list.
+    fn podman_entries(&self) -> impl Iterator<Item = PodmanEntry> {
+        let lists = self
+            .directories(Engine::Podman)
+            .iter()
+            .flat_map(|directory| {
+                ["containers.json", "volatile-containers.json"].map(|list| directory.join(list))
+            });
+        lists
+            .filter_map(|list| read_json::<Vec<PodmanEntry>>(&list))
+            .flatten()
     }
 
     /// Whether a container of Docker publishes a port of the machine.

@@ -3,28 +3,32 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use agent_plan::Version;
 use model::Kind;
 use model::container::{Container, OWNERS_DIRECTORY};
-use quadlet::{EngineCommand, Ownership, engine_commands, marked_commands};
+use os::program::Run;
+use quadlet::{
+    EngineCommand, Ownership, commands_after_stop, engine_commands, marked_commands,
+    truncates_output,
+};
 use systemd::{Bus, ContainerUnits, processes_of};
-use unitfile::UnitName;
+use unitfile::{Hash, UnitName};
 
 use super::{Contents, Hook};
-use crate::container_commands::{ATTACH, CLEAN, COMMAND, STOP, STOP_UNLESS_FINISHED};
+use crate::container_commands::{ATTACH, CLEAN, COMMAND, SETS_TIMEOUT, STOP, STOP_UNLESS_FINISHED};
 use crate::unit_files::drop_in::DropIn;
 use crate::unit_files::error::OrFileError as _;
-use crate::unit_files::{FileError, UnitFiles, create_directory, escape_specifiers};
+use crate::unit_files::{
+    FileError, UnitFiles, create_directory, escape_specifiers, remove_file, write_if_changed,
+};
 
 /// It comes first, so that an administrator's drop-in can still replace the commands.
 const DROP_IN: DropIn = DropIn::Lasting("00-fleet-containers.conf");
 
 /// Where 1.6.0 has a link `ENGINE:NAME` for each container, with the name of its unit as the target.
 const EARLIER_DIRECTORY: &str = "container-units";
-
-/// The stop timeout that stands for `infinity`: the engines take no such word.
-const ENDLESS_SECONDS: u64 = 20 * 24 * 3600;
 
 pub(super) struct ContainersHook;
 
@@ -34,17 +38,20 @@ impl Hook for ContainersHook {
     }
 
     fn adopt(&self, files: &UnitFiles, versions: &[&Version]) -> Result<bool, FileError> {
-        let (mut is_changed, engines) = (false, ContainerUnits::of(|_| false));
-        for version in versions {
-            let unit = &version.spec.names.record;
-            let had_marks = files.drop_in_path(unit, DROP_IN).exists();
-            if drop_in(version).is_some() && !had_marks {
-                files.adopt_unmarked(unit, &engines)?;
-            }
-            is_changed |= files.write_containers(version)?;
+        let engines = ContainerUnits::of(|_| false);
+        for version in versions.iter().filter(|it| files.lacks_marks(it)) {
+            files.adopt_unmarked(&version.spec.names.record, &engines)?;
         }
         let earlier = files.runtime_directory().join(EARLIER_DIRECTORY);
         os::file::remove_all(&earlier).or_file_error("remove", &earlier)?;
+        // systemd skips the remaining commands of a start if the present one changes
+        let mut is_changed = false;
+        for version in versions
+            .iter()
+            .filter(|it| !files.lacks_marks(it) || !is_starting(it))
+        {
+            is_changed |= files.write_containers(version)?;
+        }
         Ok(is_changed)
     }
 
@@ -54,25 +61,71 @@ impl Hook for ContainersHook {
 }
 
 impl UnitFiles {
+    /// Whether a unit lacks the drop-in, because it was starting when the agent adopted it.
+    pub(crate) fn has_late_units(&self) -> bool {
+        let owners = os::file::entries(self.runtime_directory().join(OWNERS_DIRECTORY));
+        let mut units = owners.filter_map(|it| UnitName::parse(it.file_name().to_str()?).ok());
+        units.any(|unit| !self.drop_in_path(&unit, DROP_IN).exists())
+    }
+
+    /// Writes those drop-ins, if their units have started. Returns whether systemd must reload.
+    pub(crate) fn mark_late_units(&self) -> Result<bool, FileError> {
+        let _lock = self.unit_file_lock.lock();
+        let found = self.scan()?;
+        let versions = found.values().filter_map(|it| it.file.version());
+        ContainersHook.adopt(self, &Vec::from_iter(versions.map(|it| &**it)))
+    }
+
+    /// Whether a unit runs containers, and an earlier release has written it.
+    fn lacks_marks(&self, version: &Version) -> bool {
+        !self
+            .drop_in_path(&version.spec.names.record, DROP_IN)
+            .exists()
+            && runs_containers(version)
+    }
+
     fn write_containers(&self, version: &Version) -> Result<bool, FileError> {
         let unit = &version.spec.names.record;
-        let Some(text) = drop_in(version) else {
+        let truncates = || {
+            self.drop_in_texts(unit)
+                .any(|text| text.contains("=truncate:"))
+        };
+        let Some(text) = runs_containers(version).then(|| drop_in(version, truncates())) else {
             return self.remove_containers(unit);
         };
         create_directory(&self.owned_containers(unit), 0o755)?;
-        self.write_drop_in(unit, DROP_IN, &text)
+        let mut is_changed = self.write_drop_in(unit, DROP_IN, &text)?;
+        if text.contains("podman") {
+            let path = self.scope_order(unit);
+            create_directory(path.parent().unwrap_or(&path), 0o755)?;
+            let order = format!(
+                "# written by fleetd: a shutdown lets the unit stop its containers\n[Unit]\nBefore={unit}\n"
+            );
+            is_changed |= write_if_changed(&path, &order)?;
+        }
+        Ok(is_changed)
     }
 
     fn remove_containers(&self, unit: &UnitName) -> Result<bool, FileError> {
         let directory = self.owned_containers(unit);
-        os::file::remove_all(&directory).or_file_error("remove", &directory)?;
+        if directory.exists() {
+            remove_file(&self.scope_order(unit))?;
+            os::file::remove_all(&directory).or_file_error("remove", &directory)?;
+        }
         self.remove_drop_in(unit, DROP_IN)
+    }
+
+    /// A drop-in for the scopes of podman's containers, which a shutdown would kill after ten seconds.
+    fn scope_order(&self, unit: &UnitName) -> PathBuf {
+        let name = format!("libpod-.scope.d/fleet-{}.conf", Hash::of(unit.as_str()));
+        self.directories.runtime_units.join(name)
     }
 
     /// Gives a running unit the containers that an earlier release has known by their names. A file with the
     /// ID of the run says that it may have others.
     fn adopt_unmarked(&self, unit: &UnitName, engines: &ContainerUnits) -> Result<(), FileError> {
-        let Some(run) = engines.invocation(unit.as_str()) else {
+        let is_new = !self.owned_containers(unit).exists();
+        let Some(run) = engines.invocation(unit.as_str()).filter(|_| is_new) else {
             return Ok(());
         };
         let links = os::file::entries(self.runtime_directory().join(EARLIER_DIRECTORY));
@@ -111,13 +164,32 @@ impl UnitFiles {
     }
 }
 
-/// Returns the text of the drop-in; none if the machine can tell no container of the unit.
-fn drop_in(Version { file, spec, .. }: &Version) -> Option<String> {
+fn is_starting(version: &Version) -> bool {
+    let mut show = os::command!(
+        "systemctl",
+        "show",
+        "--value",
+        "--property=ActiveState",
+        "--"
+    );
+    let state = show
+        .arg(version.spec.names.systemd.as_str())
+        .run_blocking(Duration::from_secs(10));
+    state.is_ok_and(|state| state.trim() == "activating")
+}
+
+/// Whether the machine can tell a container of the unit.
+fn runs_containers(Version { file, spec, .. }: &Version) -> bool {
     let unit = &spec.names.record;
-    let commands = engine_commands(unit, file);
-    if unit.is_template() || !commands.iter().any(EngineCommand::is_known) {
-        return None;
-    }
+    !unit.is_template()
+        && engine_commands(unit, file)
+            .iter()
+            .any(EngineCommand::is_known)
+}
+
+/// Returns the text of the drop-in. `truncates` says that another drop-in has `truncate:` as an output.
+fn drop_in(Version { file, spec, .. }: &Version, truncates: bool) -> String {
+    let unit = &spec.names.record;
     let mut text = "# written by fleetd: the unit's containers end with it\n".to_owned();
     // at a shutdown, dockerd would stop the containers with a time limit of its own
     text += "[Unit]\nAfter=docker.service\n[Service]\n";
@@ -130,7 +202,7 @@ fn drop_in(Version { file, spec, .. }: &Version) -> Option<String> {
     for (option, line) in marked_commands(unit, file) {
         text += &format!("{option}={line}\n");
     }
-    for command in &commands {
+    for command in engine_commands(unit, file) {
         if let Ownership::Attached(container) = &command.ownership {
             text += &format!("ExecStartPre={fleetd} {ATTACH} %n {container}\n");
         }
@@ -145,11 +217,17 @@ fn drop_in(Version { file, spec, .. }: &Version) -> Option<String> {
     let sets_timeout = ["TimeoutStopSec", "TimeoutSec"]
         .iter()
         .any(|it| file.values("Service", it).next().is_some());
-    let seconds = model::fence::stop_timeout(file).map_or(ENDLESS_SECONDS, |it| it.as_secs());
-    let timeout = if sets_timeout {
-        format!(" {seconds}")
-    } else {
-        String::new()
-    };
-    Some(text + &format!("ExecStopPost={fleetd} {verb} %n{timeout}\n"))
+    let timeout = if sets_timeout { SETS_TIMEOUT } else { "" };
+    if !(truncates || truncates_output(file)) {
+        // systemd skips the commands after one that fails, which a fence must not depend on
+        let own = commands_after_stop(file)
+            .into_iter()
+            .filter(|_| verb == STOP);
+        let later = String::from_iter(own.map(|line| format!("ExecStopPost={line}\n")));
+        if !later.is_empty() {
+            text += "ExecStopPost=\n";
+        }
+        text += &format!("ExecStopPost={fleetd} {verb} %n {timeout}\n{later}");
+    }
+    text
 }

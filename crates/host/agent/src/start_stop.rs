@@ -280,9 +280,6 @@ impl StartStop {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
         self.agent.counters.starts.fetch_add(1, Relaxed);
-        if let Err(error) = self.agent.files.before_start(version) {
-            tracing::warn!(unit = %names.record, error = %with_causes(&error), "cannot prepare the unit's files for its start");
-        }
         let requested_at = SystemTime::now();
         let start = if in_memory.contains(&names.systemd) {
             self.agent.systemd.start(&names.systemd)

@@ -266,13 +266,6 @@ impl UnitFiles {
         Ok(is_changed)
     }
 
-    /// Tells the hooks that a unit is about to start.
-    pub(crate) fn before_start(&self, version: &Version) -> Result<(), FileError> {
-        HOOKS
-            .iter()
-            .try_for_each(|hook| hook.before_start(self, version))
-    }
-
     /// Completes the files that an earlier agent has left. Returns whether systemd must reload them.
     pub(crate) fn adopt(&self) -> Result<bool, FileError> {
         let mut units = Vec::from_iter(self.scan()?.into_values());

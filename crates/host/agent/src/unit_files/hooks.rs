@@ -48,11 +48,6 @@ pub(super) trait Hook {
         Ok(false)
     }
 
-    /// Runs when the agent is about to start the unit. A failure does not prevent the start.
-    fn before_start(&self, _: &UnitFiles, _: &Version) -> Result<(), FileError> {
-        Ok(())
-    }
-
     /// Completes what a new agent finds after a reboot or an upgrade. Started units come first.
     fn adopt(&self, _: &UnitFiles, _: &[&Version]) -> Result<bool, FileError> {
         Ok(false)

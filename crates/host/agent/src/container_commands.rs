@@ -16,7 +16,7 @@ use model::container::{Container, Engine, OWNERS_DIRECTORY};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use os::command;
-use os::program::Run;
+use os::program::{Command, Run};
 use systemd::{ContainerUnits, running_containers};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -97,10 +97,12 @@ fn attach(unit: &str, named: &Container) -> io::Result<()> {
 
 /// Whether the unit has succeeded without being told to stop. It has then left its containers on purpose.
 async fn has_finished(unit: &str) -> bool {
-    if std::env::var("SERVICE_RESULT").as_deref() != Ok("success") {
+    let result = std::env::var("SERVICE_RESULT").unwrap_or_default();
+    if !["success", "exec-condition"].contains(&&*result) {
         return false;
     }
-    let mut list = command!("systemctl", "list-jobs", "--no-legend", "--full");
+    let mut list = program("systemctl");
+    list.args(["list-jobs", "--no-legend", "--full"]);
     list.run(SYSTEMCTL_TIMEOUT).await.is_ok_and(|jobs| {
         // a line has the number of the job, its unit, its type and its state
         let mut jobs = jobs
@@ -112,7 +114,8 @@ async fn has_finished(unit: &str) -> bool {
 
 /// Reads a time limit of systemd, or of a unit; none if systemd does not answer.
 async fn time_limit(arguments: &[&str]) -> Option<Duration> {
-    let mut show = command!("systemctl", "show", "--value");
+    let mut show = program("systemctl");
+    show.args(["show", "--value"]);
     let text = show.args(arguments).run(SYSTEMCTL_TIMEOUT).await.ok()?;
     let seconds = model::parse_time_span(text.trim()).map(Duration::from_secs);
     Some(seconds.unwrap_or(ENDLESS).min(ENDLESS))
@@ -187,12 +190,22 @@ async fn clean(unit: &str) -> io::Result<()> {
     Ok(timeout(CLEAN_TIMEOUT, removal).await?)
 }
 
+/// The unit may have a `PATH` without the machine's programs.
+fn program(name: &str) -> Command {
+    let (mut command, own) = (command!(name), std::env::var("PATH").unwrap_or_default());
+    command.env(
+        "PATH",
+        format!("/usr/local/bin:/usr/bin:/bin:/snap/bin:{own}"),
+    );
+    command
+}
+
 /// Runs a command of the engine for a container.
 async fn call(container: &Container, arguments: &[&str]) -> io::Result<String> {
     if !is_up(container.engine) {
         return Err(io::Error::other("dockerd is down"));
     }
-    let mut command = command!(container.engine.program());
+    let mut command = program(container.engine.program());
     command.args(arguments).arg(container.name());
     command.run(os::program::NO_LIMIT).await
 }

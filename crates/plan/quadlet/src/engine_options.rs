@@ -3,9 +3,9 @@
 //! An option goes right after `run`, where its meaning depends on no other word. The rest of the line
 //! stays as it was written.
 
-use model::Kind;
 use model::container::MARK;
 use model::names::PODMAN_VARIABLE;
+use model::{Kind, Requirements};
 use unitfile::{UnitFile, UnitName};
 
 use crate::Invocation;
@@ -44,7 +44,13 @@ pub fn marked_line(unit: &UnitName, file: &UnitFile, line: &str) -> String {
     if may_be_remote(line, file) {
         return line.to_owned();
     }
-    let is_job = Kind::of(unit, file) == Kind::Job { remains: false };
+    // a service that only detaches a container ends as a job does, unless a fence must hold it
+    let only_detaches = || {
+        Invocation::in_command(line).iter().any(|it| it.is_detached)
+            && !file.is_enabled("Service", "RemainAfterExit")
+            && !Requirements::from_unit_file(unit, file).fence
+    };
+    let is_job = Kind::of(unit, file) == Kind::Job { remains: false } || only_detaches();
     let mark = match (expands_variables(line), is_job) {
         (true, true) => "%n/job/${INVOCATION_ID}",
         (true, false) => "%n/service/${INVOCATION_ID}",
@@ -193,6 +199,19 @@ mod tests {
                 .count(),
             2
         );
+        for (lines, kind) in [
+            ("ExecStart=docker run -d a", "/job/"),
+            (
+                "ExecStart=docker run -d a\nRemainAfterExit=yes",
+                "/service/",
+            ),
+            (
+                "ExecStart=docker run -d a\n[X-Fleet]\nFence=yes",
+                "/service/",
+            ),
+        ] {
+            assert!(marked(lines)[0].contains(kind), "{lines}");
+        }
         for other in [
             "ExecStart=docker -H far run a",
             "ExecStart=docker volume create a",

@@ -57,7 +57,7 @@ fn protections_reach_the_containers_of_a_unit() -> Result<()> {
     with_docker("owners", 3, &fleet()?, |cluster, machine| {
         a_dead_container_is_not_ready(cluster)?;
         a_hung_container_is_replaced(cluster, machine)?;
-        a_job_keeps_its_output(cluster, machine)?;
+        a_job_keeps_its_output_and_its_container(cluster, machine)?;
         containers_stop_in_order(cluster, machine)?;
         fenced_containers_end(cluster, machine)
     })
@@ -98,7 +98,17 @@ fn a_hung_container_is_replaced(cluster: &Cluster, machine: &Machine) -> Result<
     cluster.fleetctl("destroy hung").map(drop)
 }
 
-fn a_job_keeps_its_output(cluster: &Cluster, machine: &Machine) -> Result<()> {
+fn a_job_keeps_its_output_and_its_container(cluster: &Cluster, machine: &Machine) -> Result<()> {
+    let leaves = "Type=oneshot\nEnvironment=PATH=/nowhere\nExecStart=/usr/bin/docker run -d --name left box sleep 999";
+    write(cluster, "left", leaves, "")?;
+    cluster.fleetctl("start left.service")?;
+    wait_for_text(&["inactive"], || {
+        machine.property("left.service", "ActiveState")
+    })?;
+    ensure!(
+        !id(machine, "left")?.is_empty(),
+        "the job's container was stopped"
+    );
     for mode in ["truncate", "file"] {
         let job = format!(
             "Type=oneshot\nStandardOutput={mode}:/root/{mode}\nExecStart=docker run --rm box sh -c 'echo dump'"
@@ -188,6 +198,11 @@ fn an_upgrade_adopts_the_containers_that_run() -> Result<()> {
                 cluster.fleetctl(&format!("start {name}.service"))?;
             }
             wait_for_id(machine, "attached", |id| !id.is_empty())?;
+            let named =
+                "ExecStart=docker run --rm --name named -e DB=db.fleet.internal box sleep 999";
+            write(cluster, "named", named, "")?;
+            cluster.fleetctl("start named.service")?;
+            let first = wait_for_id(machine, "named", |id| !id.is_empty())?;
             let job = "Type=oneshot\nExecStart=docker run --rm --name first -v /out:/out box sh -c 'until [ -e /out/go ]; do sleep 0.2; done'\nExecStart=/bin/touch /out/second";
             write(cluster, "job", job, "")?;
             cluster.fleetctl("start --no-block job.service")?;
@@ -208,7 +223,10 @@ fn an_upgrade_adopts_the_containers_that_run() -> Result<()> {
                 "/etc/systemd/system/job.service.d/00-fleet-containers.conf",
             ];
             wait_for("the job's second command", TIMEOUT, || machine.read(files))?;
-            cluster.fleetctl("stop attached detached")?;
+            // the drop-in for the cluster's names repeats the command, and needs the mark too
+            machine.read(["systemctl", "restart", "named.service"])?;
+            wait_for_id(machine, "named", |id| !id.is_empty() && id != first)?;
+            cluster.fleetctl("stop attached detached named")?;
             let left = all()?;
             ensure!(left.lines().count() == 1, "{left}");
             Ok(())

@@ -50,6 +50,9 @@ impl Hook for ContainersHook {
             .iter()
             .filter(|it| !files.lacks_marks(it) || !is_starting(it))
         {
+            if files.lacks_marks(version) {
+                files.mark_commands_with_names(version)?;
+            }
             is_changed |= files.write_containers(version)?;
         }
         Ok(is_changed)
@@ -192,7 +195,12 @@ fn drop_in(Version { file, spec, .. }: &Version, truncates: bool) -> String {
     let unit = &spec.names.record;
     let mut text = "# written by fleetd: the unit's containers end with it\n".to_owned();
     // at a shutdown, dockerd would stop the containers with a time limit of its own
-    text += "[Unit]\nAfter=docker.service\n[Service]\n";
+    let commands = engine_commands(unit, file);
+    let precedes_docker = spec.before.iter().any(|it| it.as_str() == "docker.service");
+    if commands.iter().any(|it| it.program == "docker") && !precedes_docker {
+        text += "[Unit]\nAfter=docker.service\n";
+    }
+    text += "[Service]\n";
     let fleetd = format!(
         "-+{} {COMMAND}",
         escape_specifiers(&os::program::own_program())
@@ -202,7 +210,7 @@ fn drop_in(Version { file, spec, .. }: &Version, truncates: bool) -> String {
     for (option, line) in marked_commands(unit, file) {
         text += &format!("{option}={line}\n");
     }
-    for command in engine_commands(unit, file) {
+    for command in commands {
         if let Ownership::Attached(container) = &command.ownership {
             text += &format!("ExecStartPre={fleetd} {ATTACH} %n {container}\n");
         }

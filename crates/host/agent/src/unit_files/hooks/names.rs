@@ -169,6 +169,20 @@ impl UnitFiles {
         (wants_names && !self.has_other_command(&version.spec.names.record)).then_some(commands)
     }
 
+    /// Marks the containers of the commands that an earlier release has written into the drop-in.
+    pub(super) fn mark_commands_with_names(&self, version: &Version) -> Result<(), FileError> {
+        let name = &version.spec.names.record;
+        let text = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)).unwrap_or_default();
+        let mut commands = text.split("\nExecStart=");
+        let head = commands.next().unwrap_or_default();
+        if head == text || text.contains(model::container::MARK) {
+            return Ok(());
+        }
+        let mark = |line| format!("\nExecStart={}", marked_line(name, &version.file, line));
+        let marked = head.to_owned() + &String::from_iter(commands.map(mark));
+        self.write_drop_in(name, DROP_IN, &marked).map(drop)
+    }
+
     /// Whether the machine's administrator has replaced the command of a unit.
     pub(super) fn has_other_command(&self, name: &UnitName) -> bool {
         let mut texts = self.drop_in_texts(name);

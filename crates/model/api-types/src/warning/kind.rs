@@ -70,6 +70,8 @@ kinds! {
     LocalData = "local-data",
     /// a unit needs one that is removed
     LostDependency = "lost-dependency",
+    /// a deployment removes a variable from the environment of a unit
+    LostVariable = "lost-variable",
     /// a unit names a credential that does not exist yet
     MissingCredential = "missing-credential",
     /// `apply` accepts the directory only with `--prune`
@@ -86,6 +88,8 @@ kinds! {
     OtherWriter = "other-writer",
     /// a `Procfile` or `app.json` has changed since `fleetctl convert`
     OutdatedConversion = "outdated-conversion",
+    /// `.env` has changes that the deployment does not include
+    OutdatedEnv = "outdated-env",
     /// an instance that systemd has started keeps its version
     OutdatedInstance = "outdated-instance",
     /// a unit or a command uses or changes something outside of its namespace
@@ -98,6 +102,8 @@ kinds! {
     SharedResource = "shared-resource",
     /// a site that worked before a deployment answers with an error after it
     SiteError = "site-error",
+    /// the directory has an older value of a variable than the cluster
+    StaleVariable = "stale-variable",
     /// a unit writes to a place that a restart or a later version deletes
     TemporaryData = "temporary-data",
     /// systemd has not checked the unit files
@@ -112,6 +118,8 @@ kinds! {
     UnpinnedImage = "unpinned-image",
     /// `undo` returns to a deployment that has not succeeded
     UnprovedDeployment = "unproved-deployment",
+    /// no unit uses the credential that is set, whose name resembles another
+    UnusedCredential = "unused-credential",
     /// a file of the directory has no effect
     UnusedFile = "unused-file",
     /// no file uses a variable of `--var`

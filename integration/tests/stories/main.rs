@@ -84,6 +84,7 @@ mod setup_machine;
 mod setup_over_ssh;
 mod ssh;
 mod ssh_tunnel;
+mod status;
 mod store_access;
 mod store_clients;
 mod store_outages;

@@ -58,13 +58,16 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use api_types::v1;
+use api_types::warning::WarningKind;
 use clap::Subcommand;
 use client::{Client, Wording};
-use terminal::output;
+use terminal::{output, warnings};
 
 use crate::args::{Blocking, GlobalOptions, Ignored};
 use crate::connect::connect;
-use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument, parse_arguments};
+use crate::unit_argument::{
+    UnitArgument, expand_patterns, instances_argument, note_passed_over, parse_arguments, wider,
+};
 use crate::wait::{self, Goal};
 
 /// The commands. `cli/groups.rs` has their order in the help.
@@ -245,7 +248,10 @@ pub(crate) async fn run(
         Command::Cluster(options) => cluster::run(global, options, definition).await,
         Command::Version(_) => Ok(version::run()),
         Command::FdForward(options) => fd_forward::run(options).await,
-        Command::Completion(options) => Ok(completion::run(options.shell, definition())),
+        Command::Completion(options) => match options.list {
+            Some(kind) => completion::list(&client().await?, kind).await,
+            None => Ok(completion::run(options.shell, definition())),
+        },
         Command::Man(options) => man::run(&options.directory, definition()),
         Command::Verify(_) => Ok(verify::run()),
     }
@@ -267,7 +273,28 @@ async fn units_to_change(
 ) -> anyhow::Result<Vec<UnitArgument>> {
     let arguments = parse_arguments(client.namespace(), texts);
     wait::after_deployments(client, &arguments, blocking).await;
-    Ok(expand_patterns(client, arguments, accepts).await?)
+    let (arguments, passed_over) = expand_patterns(client, arguments, accepts).await?;
+    note_passed_over(&passed_over);
+    Ok(arguments)
+}
+
+/// As [`units_to_change`], for the command `verb`, which stops or deletes. It warns where the user may
+/// have meant more units, and never adds them.
+async fn units_to_end(
+    client: &Client,
+    verb: &str,
+    texts: &[String],
+    blocking: &Blocking,
+    accepts: fn(&v1::Unit) -> bool,
+) -> anyhow::Result<Vec<UnitArgument>> {
+    let arguments = parse_arguments(client.namespace(), texts);
+    wait::after_deployments(client, &arguments, blocking).await;
+    let (arguments, passed_over) = expand_patterns(client, arguments, accepts).await?;
+    for text in passed_over {
+        warnings::warn(&WarningKind::PartialPattern.says(text));
+    }
+    wider::suggest_full_names(client, &arguments, verb).await;
+    Ok(arguments)
 }
 
 /// Whether a unit is or should be on a machine. Patterns select only such units to stop or restart.

@@ -1,6 +1,7 @@
 //! fleetctl: the command line of a Flotilla cluster.
 
 mod activated;
+mod application_status;
 mod args;
 mod cli;
 mod commands;

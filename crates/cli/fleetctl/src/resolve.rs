@@ -10,6 +10,7 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use api_types::v2::UnitStatus;
 use api_types::warning::WarningKind;
+use application::Target;
 use client::{Client, UnitWatch, unit_file};
 use local_units::credentials::CredentialVersions;
 use local_units::files::LocalTrees;
@@ -22,7 +23,7 @@ use terminal::{output, warnings};
 use unit_directory::Scope;
 use unitfile::{UnitFile, UnitName};
 
-use crate::unit_argument::UnitArgument;
+use crate::unit_argument::{UnitArgument, wider};
 
 /// A unit with what to do about its unit file.
 #[derive(Debug, Clone)]
@@ -94,6 +95,35 @@ pub(crate) async fn resolve(
     let files = submitted.iter().map(|(_, file)| &**file);
     resolver.trees.upload(client, files).await?;
     Ok((units, watch))
+}
+
+/// As [`resolve`], whose result is the inner one. If that fails, the arguments without a local file get
+/// their [wider meaning](wider::widen), and it tries again.
+///
+/// # Errors
+/// An argument has several meanings.
+pub(crate) async fn resolve_or_widen(
+    client: &Client,
+    arguments: Vec<UnitArgument>,
+    replace_up_to: Option<DesiredState>,
+    select: impl AsyncFn(&UnitArgument, &Target) -> anyhow::Result<Vec<String>>,
+) -> anyhow::Result<anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)>> {
+    let resolved = resolve(client, &arguments, replace_up_to).await;
+    if resolved.is_ok() {
+        return Ok(resolved);
+    }
+    let unless_local = async |argument: &UnitArgument, target: &Target| {
+        if argument.is_local() {
+            Ok(Vec::new())
+        } else {
+            select(argument, target).await
+        }
+    };
+    let widened = wider::widen(client, arguments.clone(), unless_local).await?;
+    if widened == arguments {
+        return Ok(resolved);
+    }
+    Ok(resolve(client, &widened, replace_up_to).await)
 }
 
 /// Returns the unit files for a simulation: first a local one, then that of the cluster, then a

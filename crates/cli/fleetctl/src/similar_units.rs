@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use client::Client;
 use nix::sys::stat::fstat;
 
-use crate::unit_argument::{UnitArgument, is_template, parse_arguments};
+use crate::unit_argument::{UnitArgument, is_template, parse_arguments, wider};
 
 /// Maximum number of units to suggest.
 const MAX_SUGGESTIONS: usize = 3;
@@ -18,21 +18,6 @@ pub(crate) async fn unit_not_found(client: &Client, name: &str) -> anyhow::Error
     with_similar_units(client, name, &format!("Unit {name} does not exist.")).await
 }
 
-/// As [`unit_not_found`], for a command that also has `--set`.
-pub(crate) async fn unit_or_set_not_found(client: &Client, name: &str) -> anyhow::Error {
-    let sets = client.brief_sets().await.unwrap_or_default();
-    let typed = name.strip_suffix(".service");
-    match sets.iter().find(|set| typed == Some(&set.name)) {
-        Some(set) if !is_read_by_script() => {
-            anyhow!(
-                "Unit {name} does not exist. Did you mean --set {}?",
-                set.name
-            )
-        }
-        _ => unit_not_found(client, name).await,
-    }
-}
-
 /// Returns the names of unit arguments. Fails if a unit does not exist; templates and patterns may
 /// match nothing.
 pub(crate) async fn checked_names(
@@ -40,6 +25,7 @@ pub(crate) async fn checked_names(
     texts: &[String],
 ) -> anyhow::Result<Vec<String>> {
     let arguments = parse_arguments(client.namespace(), texts);
+    let arguments = wider::widen_to_patterns(client, arguments).await?;
     for argument in &arguments {
         require_unit(client, argument).await?;
     }
@@ -76,10 +62,25 @@ pub(crate) async fn with_similar_units(
             None => anyhow!("{message}"),
         };
     }
-    match of_template.or_else(|| similar_names(name, &names)) {
+    let similar = match of_template.or_else(|| similar_names(name, &names)) {
+        None => similar_application(client, name).await,
+        similar => similar,
+    };
+    match similar {
         Some(similar) => anyhow!("{} Did you mean {similar}?", as_sentence(message)),
         None => anyhow!("{message}"),
     }
+}
+
+/// A set, a process or a domain whose name is one typing error away.
+async fn similar_application(client: &Client, name: &str) -> Option<String> {
+    let typed = client.namespace().plain(name.strip_suffix(".service")?);
+    let names = client.catalog().await.ok()?.names(client.namespace().get());
+    let is_similar = |other: &String| strsim::osa_distance(typed, other) == 1;
+    names
+        .into_iter()
+        .find(is_similar)
+        .filter(|_| typed.len() >= MIN_LENGTH)
 }
 
 fn as_sentence(message: &str) -> String {

@@ -52,6 +52,30 @@ pub(crate) fn parse(text: &str, default_zone: &TimeZone) -> Option<u64> {
     u64::try_from(timestamp.as_millisecond()).ok()
 }
 
+/// Parses the times of systemd.time(7) that depend on `now`: `2h`, `-2h`, `2 hours ago`, `now`,
+/// `yesterday`, `today 10:00` or `10:00`, and also `@SECONDS`. All times are in milliseconds since the
+/// Unix epoch.
+pub(crate) fn parse_relative(text: &str, now: u64, zone: &TimeZone) -> Option<u64> {
+    let span = text.strip_suffix(" ago").or(text.strip_prefix('-'));
+    if let Some(seconds) = model::parse_time_span(span.unwrap_or(text)) {
+        return Some(now.saturating_sub(seconds.saturating_mul(1_000)));
+    }
+    if let Some(seconds) = text.strip_prefix('@') {
+        return seconds.parse::<u64>().ok()?.checked_mul(1_000);
+    }
+    let present = Timestamp::from_millisecond(now.try_into().ok()?).ok()?;
+    let today = zone.to_datetime(present).date();
+    let (day, time) = match text.split_once(' ').unwrap_or((text, "00:00")) {
+        ("now", _) => return (text == "now").then_some(now),
+        ("yesterday", time) => (today.yesterday().ok()?, time),
+        ("today", time) => (today, time),
+        ("tomorrow", time) => (today.tomorrow().ok()?, time),
+        _ => (today, text),
+    };
+    let padding = if time.find(':') == Some(1) { "0" } else { "" };
+    parse(&format!("{day} {padding}{time}"), zone)
+}
+
 #[cfg(test)]
 mod tests {
     use jiff::tz::TimeZone;
@@ -78,6 +102,35 @@ mod tests {
             assert_eq!(parse(text), Some(millis), "{text}");
         }
         assert_eq!(format(1_795_752_503_123, false), "2026-11-27T04:08:23Z");
+    }
+
+    #[test]
+    fn relative_times_follow_the_local_day() {
+        let (now, zone) = (
+            parse("2026-11-28 23:30").unwrap(),
+            TimeZone::fixed(jiff::tz::offset(2)),
+        );
+        for (text, time) in [
+            ("now", Some("2026-11-28 23:30")),
+            ("90min", Some("2026-11-28 22:00")),
+            ("-2h", Some("2026-11-28 21:30")),
+            ("2 days ago", Some("2026-11-26 23:30")),
+            ("1 hour 30 minutes ago", Some("2026-11-28 22:00")),
+            ("today", Some("2026-11-28 22:00")),
+            ("yesterday", Some("2026-11-27 22:00")),
+            ("yesterday 9:15", Some("2026-11-28 07:15")),
+            ("01:00", Some("2026-11-28 23:00")),
+            ("@86400", Some("1970-01-02")),
+            ("soon", None),
+            ("today 25:00", None),
+            ("2026-11-28 10:00", None),
+        ] {
+            assert_eq!(
+                super::parse_relative(text, now, &zone),
+                time.and_then(parse),
+                "{text}"
+            );
+        }
     }
 
     #[test]

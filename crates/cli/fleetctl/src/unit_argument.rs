@@ -2,7 +2,9 @@
 
 mod former_names;
 mod quadlets;
+pub(crate) mod wider;
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use api_types::v1;
@@ -77,6 +79,12 @@ impl UnitArgument {
         UnitArgument::new(&self.namespace, &self.sibling(name).to_string_lossy())
     }
 
+    /// Whether there is a local file for the unit, or a Quadlet with its name.
+    pub(crate) fn is_local(&self) -> bool {
+        let mut quadlets = ["container", "kube"].into_iter();
+        self.path.exists() || quadlets.any(|suffix| self.path.with_extension(suffix).exists())
+    }
+
     /// Whether the argument is the name of a Quadlet.
     fn is_quadlet(&self) -> bool {
         let suffix = self.text.rsplit_once('.').map(|(_, suffix)| suffix);
@@ -110,6 +118,28 @@ pub(crate) fn whole_name(text: &str) -> String {
     with_suffix(base_name(text))
 }
 
+/// Parses the arguments of a command that lists units. A terminal learns what its patterns pass over.
+///
+/// # Errors
+/// An argument has several meanings.
+pub(crate) async fn for_list(
+    client: &Client,
+    texts: &[String],
+) -> anyhow::Result<Vec<UnitArgument>> {
+    let arguments = parse_arguments(client.namespace(), texts);
+    note_on_terminal(client, &arguments).await;
+    wider::widen_to_patterns(client, arguments).await
+}
+
+/// Tells a terminal which units the patterns of a command that only reads have passed over.
+pub(crate) async fn note_on_terminal(client: &Client, arguments: &[UnitArgument]) {
+    if std::io::stderr().is_terminal() && arguments.iter().any(UnitArgument::selects_units) {
+        let units = client.unit_summaries().await.unwrap_or_default();
+        let names = Vec::from_iter(units.into_iter().map(|unit| unit.name));
+        note_passed_over(&passed_over(arguments, &names));
+    }
+}
+
 /// Whether a list with these arguments shows a unit. Without arguments, it shows all units of
 /// the namespace.
 pub(crate) fn is_selected(
@@ -126,7 +156,7 @@ pub(crate) fn is_selected(
 
 /// Replaces patterns such as `web@*` with the units of the cluster that match and that `accepts`
 /// accepts. A pattern without such a unit stays. Other arguments get the name of the unit that they
-/// stand for: see [`find_arguments`].
+/// stand for: see [`find_arguments`]. Also returns what the patterns have [passed over](passed_over).
 ///
 /// # Errors
 /// If there is a pattern, and the request fails.
@@ -134,14 +164,42 @@ pub(crate) async fn expand_patterns(
     client: &Client,
     arguments: Vec<UnitArgument>,
     accepts: impl Fn(&v1::Unit) -> bool,
-) -> Result<Vec<UnitArgument>, ClientError> {
+) -> Result<(Vec<UnitArgument>, Vec<String>), ClientError> {
     let arguments = resolve_former_names(client, arguments).await;
     if !arguments.iter().any(UnitArgument::selects_units) {
-        return Ok(arguments);
+        return Ok((arguments, Vec::new()));
     }
     let units = client.units().await?.into_iter();
     let names: Vec<String> = units.filter(accepts).map(|unit| unit.name).collect();
-    Ok(expand(arguments, &names))
+    let passed_over = passed_over(&arguments, &names);
+    Ok((expand(arguments, &names), passed_over))
+}
+
+/// Describes the `units` that a pattern would match in systemctl. Here, `shop-*` means `shop-*.service`,
+/// as every name without a type does.
+pub(crate) fn passed_over(arguments: &[UnitArgument], units: &[String]) -> Vec<String> {
+    let describe = |pattern: &UnitArgument| {
+        let typed = pattern.name.strip_suffix(SERVICE);
+        let typed =
+            typed.filter(|_| pattern.selects_units() && !pattern.text.ends_with(SERVICE))?;
+        let is_left_out = |unit: &&String| {
+            glob::matches(typed, unit) && !arguments.iter().any(|other| other.matches(unit))
+        };
+        let others = Vec::from_iter(units.iter().filter(is_left_out));
+        let (text, suffix) = (&pattern.text, others.first()?.rsplit_once('.')?.1);
+        Some(format!(
+            "'{text}' selects only services, and passes over {}; add '{text}.{suffix}'",
+            terminal::format::names(&others)
+        ))
+    };
+    arguments.iter().filter_map(describe).collect()
+}
+
+/// Prints a note for each pattern that has [passed over](passed_over) units.
+pub(crate) fn note_passed_over(notes: &[String]) {
+    for note in notes {
+        terminal::output::eprint(&format!("Note: {note}"));
+    }
 }
 
 /// Replaces each pattern with the `units` that match it. If none does, tries the pattern's meaning

@@ -138,6 +138,12 @@ pub fn can_redraw() -> bool {
     std::io::stdout().is_terminal() && terminal_size().is_some()
 }
 
+/// The width of the terminal that stdout is.
+pub fn width() -> usize {
+    let size = terminal_size::terminal_size_of(std::io::stdout());
+    size.map_or(DEFAULT_SIZE.0, |(width, _)| width.0).into()
+}
+
 /// What removes status lines from the terminal.
 fn erasure(lines: &str) -> String {
     CLEAR_LINE.to_owned() + &CLEAR_LINE_ABOVE.repeat(lines.matches('\n').count())

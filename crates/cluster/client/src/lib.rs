@@ -11,9 +11,11 @@
 //! | `client`, `request`, `error` | [`Client`] and what all requests share |
 //! | `routes` | a method for each route |
 //! | `watch`, `events`, `journal`, `unit_watch`, `exec` | streams |
+//! | `applications` | the answers from which the crate `application` resolves names and judges an application |
 //! | `contents` | uploads and downloads of the files of units |
 //! | `capabilities`, `fleet_1_0` | what a server can do; substitutes from API v1 |
 
+mod applications;
 mod capabilities;
 mod client;
 mod connector;
@@ -38,6 +40,7 @@ mod unit_file;
 mod unit_watch;
 mod watch;
 
+pub use applications::Depth;
 pub use client::{Client, ClientOptions};
 pub use connector::{Connector, Direct, Stream};
 pub use contents::{ContentSource, TransferError, UploadProgress};

@@ -6,7 +6,6 @@
 mod failed_run;
 mod last_line;
 mod logged_run;
-mod program_output;
 
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

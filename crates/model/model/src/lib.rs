@@ -81,6 +81,7 @@ pub mod order;
 pub mod own_service;
 mod pending_reason;
 mod phase;
+pub mod program_output;
 pub mod progress;
 pub mod protocol;
 pub mod quadlet;

@@ -1,6 +1,7 @@
 //! What operators can do. A `GET` shows the consequences and the equivalent command; only a `POST` to the
 //! same address changes the cluster.
 
+pub(crate) mod backup;
 pub(crate) mod cancel;
 mod desired_state;
 pub(crate) mod machine;
@@ -36,6 +37,7 @@ pub(crate) enum Action {
     Drain,
     Uncordon,
     Cancel,
+    Backup,
 }
 
 impl Action {

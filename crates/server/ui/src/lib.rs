@@ -56,6 +56,12 @@ pub fn router() -> Router {
             "/sets/{name}/promote",
             get(actions::promote::propose).post(actions::promote::perform),
         )
+        .route(
+            "/sets/{name}/backup",
+            get(actions::backup::propose).post(actions::backup::perform),
+        )
+        .route("/sets/{name}/journal", get(set::journal::get))
+        .route("/sets/{name}/journal/follow", get(set::journal::follow))
         .route("/units", get(units::get))
         .route("/units/{name}", get(unit::get))
         .route("/units/{name}/journal", get(journal::get))

@@ -6,6 +6,7 @@ pub(crate) mod home;
 pub(crate) mod jobs;
 pub(crate) mod journal;
 pub(crate) mod load;
+mod lookup;
 pub(crate) mod machine;
 pub(crate) mod machines;
 pub(crate) mod operations;

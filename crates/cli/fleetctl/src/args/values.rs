@@ -71,12 +71,10 @@ pub(crate) fn local_time(text: &str) -> Result<u64, &'static str> {
     point_in_time(text, &TimeZone::system())
 }
 
-/// Parses a date, or a time span before now, into milliseconds since the Unix epoch.
+/// Parses a date, or a time before now, into milliseconds since the Unix epoch.
 fn point_in_time(text: &str, zone: &TimeZone) -> Result<u64, &'static str> {
-    if let Some(seconds) = parse_time_span(text) {
-        return Ok(timestamp::now().saturating_sub(seconds.saturating_mul(1_000)));
-    }
-    timestamp::parse(text, zone).ok_or(
+    let relative = timestamp::parse_relative(text, timestamp::now(), zone);
+    relative.or_else(|| timestamp::parse(text, zone)).ok_or(
         "expected a time span such as 90, 10min or 2h, or a date such as 2026-11-28, \
          '2026-11-28 10:00' or 2026-11-28T10:00:00Z",
     )

@@ -1,5 +1,6 @@
 //! `fleetctl cat UNIT`: prints the unit file that the cluster has.
 
+use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
@@ -10,7 +11,7 @@ use model::files::without_files_version;
 use terminal::output;
 
 use crate::similar_units::with_similar_units;
-use crate::unit_argument::find_argument;
+use crate::unit_argument::{find_argument, wider};
 use crate::wait;
 
 /// Print a unit file
@@ -29,11 +30,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let [argument] = options.units.as_slice() else {
         bail!("One unit file must be provided")
     };
-    let argument = find_argument(client, argument).await;
-    let name = argument.name.clone();
+    let typed = find_argument(client, argument).await;
+    let mut name = typed.name.clone();
     let mut found = client.unit(&name).await;
     if matches!(found, Ok(None)) {
-        wait::until_created(client, &[argument]).await;
+        wait::until_created(client, &[typed]).await;
+        // scripts for fleet 1.0 use `cat` to find out whether a unit exists
+        if stdout().is_terminal() {
+            name = wider::find_service(client, argument, |_| true).await?.name;
+        }
         found = client.unit(&name).await;
     }
     let Some(unit) = found.with_context(|| format!("Error retrieving Unit {name}"))? else {

@@ -1,9 +1,12 @@
 //! `fleetctl completion SHELL`: prints shell completions.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use clap_complete::Shell;
+use client::{Client, MachineNames};
+use model::Namespace;
 use terminal::output;
 
 /// Print shell completions
@@ -13,54 +16,86 @@ pub(crate) struct Options {
     /// Shell
     #[arg(value_enum)]
     pub(super) shell: clap_complete::Shell,
+    /// Print these names of the cluster in place of the script
+    #[arg(long, hide = true, value_enum)]
+    pub(super) list: Option<Names>,
 }
 
 const HELP: &str = "\
 Example:
   source <(fleetctl completion bash)           the packages install them for all users";
 
-/// Completes the names of units and sets where a command takes them. bash would offer files; only `load` and
-/// `start` take those, too.
-const UNITS_IN_BASH: &str = r#"
-_fleetctl_units() {
-    _fleetctl "$@"
-    local -x FLEETCTL_NAMESPACE=${FLEETCTL_NAMESPACE:-${FLEET_NAMESPACE:-default}}
-    [[ ${COMP_LINE-} =~ --namespace[\ =]+([a-z0-9-]+)\  ]] && FLEETCTL_NAMESPACE=${BASH_REMATCH[1]}
-    local plain="s/^$FLEETCTL_NAMESPACE--//" sets
-    if [[ $3 == --namespace ]]; then
-        sets=$(fleetctl list-sets --namespace default --no-legend --fields=set 2>/dev/null)
-        COMPREPLY=($(compgen -W "$(sed -n 's/--.*//p' <<<"$sets")" -- "$2"))
-        return
-    elif [[ $3 == --set || ($3 == promote && $2 != -*) ]]; then
-        sets=$(fleetctl list-sets --no-legend --fields=set 2>/dev/null)
-        COMPREPLY=($(compgen -W "$(sed "$plain" <<<"$sets")" -- "$2"))
-        return
-    fi
-    [[ $2 == -* || $3 == -* ]] && return
-    case ${COMP_WORDS[1]} in
-    load | start) ;;
-    cat | destroy | exec | history | journal | move | restart | runs | status | stop | undo | unload | why)
-        compopt +o default +o bashdefault 2>/dev/null ;;
-    volume) [[ $3 =~ ^(backups?|verify|restore|remove-backups)$ ]] || return ;;
-    *) return ;;
-    esac
-    # bash passes only what follows the last @
-    local word=${COMP_LINE:0:${COMP_POINT:-0}} units
-    word=${word##*[[:space:]]}
-    [[ $word == *"$2" ]] || word=$2
-    units=$(fleetctl list-unit-files --no-legend --fields=unit 2>/dev/null | sed "$plain")
-    COMPREPLY=($(compgen -W "$units" -- "$word"))
-    COMPREPLY=("${COMPREPLY[@]#"${word%"$2"}"}")
+/// What the completion of bash asks the cluster for.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Names {
+    /// Units and templates.
+    Units,
+    /// Also the names that stand for several units.
+    Applications,
+    Sets,
+    Namespaces,
+    Machines,
+    Credentials,
 }
-complete -F _fleetctl_units -o nosort -o bashdefault -o default fleetctl
-"#;
+
+/// Completes the names in the cluster where a command takes them. bash would offer files.
+const NAMES_IN_BASH: &str = include_str!("completion.bash");
+
+/// Prints names, one on each line.
+pub(crate) async fn list(client: &Client, kind: Names) -> anyhow::Result<ExitCode> {
+    let namespace = client.namespace();
+    let inside = |names: Vec<String>| {
+        let names = names.into_iter().filter(|name| namespace.contains(name));
+        Vec::from_iter(names.map(|name| namespace.plain(&name).to_owned()))
+    };
+    let units = async || {
+        let units = client.units().await?.into_iter();
+        anyhow::Ok(inside(units.map(|unit| unit.name).collect()))
+    };
+    let sets = async || anyhow::Ok(client.sets().await?.into_iter().map(|set| set.name));
+    let names = match kind {
+        Names::Units => units().await?,
+        Names::Applications => {
+            let wider = client
+                .catalog()
+                .await
+                .unwrap_or_default()
+                .names(namespace.get());
+            wider.into_iter().chain(units().await?).collect()
+        }
+        Names::Sets => inside(sets().await?.collect()),
+        Names::Namespaces => {
+            let all = sets().await?.filter_map(|set| Namespace::of_name(&set));
+            BTreeSet::from_iter(all.map(|it| it.to_string()))
+                .into_iter()
+                .collect()
+        }
+        Names::Machines => {
+            let machines = client.machine_summaries().await?;
+            let names = MachineNames::new(&machines);
+            let ids = machines.iter().map(|machine| machine.machine_id.as_str());
+            ids.map(|id| names.get(id).unwrap_or(id).to_owned())
+                .collect()
+        }
+        Names::Credentials => inside(
+            client
+                .credentials()
+                .await?
+                .into_iter()
+                .map(|it| it.name)
+                .collect(),
+        ),
+    };
+    output::print(&names.join("\n"));
+    Ok(ExitCode::SUCCESS)
+}
 
 pub(crate) fn run(shell: Shell, mut definition: clap::Command) -> ExitCode {
     let mut script = Vec::new();
 
     clap_complete::generate(shell, &mut definition, "fleetctl", &mut script);
     if shell == Shell::Bash {
-        script.extend_from_slice(UNITS_IN_BASH.as_bytes());
+        script.extend_from_slice(NAMES_IN_BASH.as_bytes());
     }
     output::print(&String::from_utf8_lossy(&script));
     ExitCode::SUCCESS

@@ -12,7 +12,7 @@ use client::{Client, ClientError};
 use terminal::{format, output, warnings};
 
 use super::stop_unload::Options;
-use super::{exit_code, no_units, units_to_change};
+use super::{exit_code, no_units, units_to_end};
 use crate::args::Blocking;
 use crate::namespace::GivenName;
 use crate::submission::Submission;
@@ -49,7 +49,10 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
     if options.units.is_empty() {
         return Ok(no_units());
     }
-    let arguments = units_to_change(client, &options.units, &options.blocking, |_| true).await?;
+    let arguments = units_to_end(client, "destroy", &options.units, &options.blocking, |_| {
+        true
+    })
+    .await?;
     let arguments = with_members(client, arguments, PodMembers::All).await?;
     let names = arguments
         .iter()

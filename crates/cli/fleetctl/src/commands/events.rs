@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use api_types::v2::{Event, MachineSummary};
+use application::Target;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Client;
@@ -15,7 +16,7 @@ use crate::args::{OutputFormat, TableOptions, values};
 use crate::listing::{Column, Listing};
 use crate::machines::has_name;
 use crate::timestamp;
-use crate::unit_argument::possible_names;
+use crate::unit_argument::{UnitArgument, parse_arguments, possible_names, wider};
 
 /// Show events of units and machines
 #[derive(Debug, Args)]
@@ -92,7 +93,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     } else {
         client.machine_summaries().await.unwrap_or_default()
     };
-    let query = query(client, options, &machines);
+    let mut query = query(client, options, &machines);
+    query.extend(
+        wider_names(client, options, &machines)
+            .await?
+            .into_iter()
+            .map(|it| ("unit", it)),
+    );
     if options.follow {
         let mut stream = client.follow_events(query).await.context(failed)?;
         while print(&stream.next().await.context(failed)?) {}
@@ -104,6 +111,29 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     print(&events);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the units of the sets, processes and domains among the arguments. A machine keeps its name,
+/// and so does a destroyed unit that has events.
+async fn wider_names(
+    client: &Client,
+    options: &Options,
+    machines: &[MachineSummary],
+) -> anyhow::Result<Vec<String>> {
+    let mut typed = parse_arguments(client.namespace(), &options.units_or_machines);
+    typed.retain(|argument| !machines.iter().any(|it| has_name(it, &argument.text)));
+    let select = async |argument: &UnitArgument, target: &Target| {
+        let query = [("unit", argument.name.clone()), ("lines", "1".to_owned())];
+        let has_events = argument.has_valid_name() && !client.events(&query).await?.is_empty();
+        Ok(if has_events {
+            Vec::new()
+        } else {
+            wider::patterns(target)
+        })
+    };
+    let mut widened = wider::widen(client, typed.clone(), select).await?;
+    widened.retain(|argument| !typed.contains(argument));
+    Ok(widened.into_iter().map(|argument| argument.name).collect())
 }
 
 fn json_lines(events: &[Event]) -> String {

@@ -1,6 +1,5 @@
 //! `fleetctl exec UNIT [COMMAND...]`: runs a command with the user and the environment of a unit.
 
-mod process;
 mod tty;
 
 use std::io;
@@ -16,7 +15,8 @@ use unitfile::UnitName;
 
 use crate::machines;
 use crate::similar_units::unit_not_found;
-use crate::unit_argument::find_argument;
+use crate::unit_argument::UnitArgument;
+use crate::unit_argument::wider::find_any_copy;
 use tty::RawTerminal;
 
 /// What a shell reports for a program that has written to a closed pipe.
@@ -35,7 +35,7 @@ pub(crate) struct Options {
     /// Enter the container that the service runs with "docker run" or "podman run"
     #[arg(long)]
     container: bool,
-    /// Service, container, or process of a Procfile
+    /// Service, container, process or domain
     unit: String,
     /// Program and arguments; by default a shell
     #[arg(trailing_var_arg = true)]
@@ -56,11 +56,10 @@ Examples:
   fleetctl exec db psql shop < shop.sql";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let mut unit = find_argument(client, &options.unit).await.name;
-    // any other failure is reported with the command itself
-    let stored = client.unit(&unit).await;
-    if matches!(stored, Ok(None)) {
-        unit = process::find(client, &unit).await?.unwrap_or(unit);
+    let unit = find_any_copy(client, &options.unit).await?.name;
+    let is_chosen = unit != UnitArgument::new(client.namespace(), &options.unit).name;
+    if is_chosen && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        output::eprint(&format!("Running in {unit}"));
     }
     let machine = match &options.machine {
         Some(text) => machines::find_live(client, text).await?.id,

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use api_types::v2::{Deployment, Rollout, UnitVersion};
+use application::Unclear;
 use clap::Args;
 use client::{Client, ClientError};
 use model::Progress;
@@ -13,9 +14,9 @@ use unitfile::UnitName;
 
 use crate::args::OutputFormat;
 use crate::namespace::GivenName;
-use crate::similar_units::unit_or_set_not_found;
+use crate::similar_units::unit_not_found;
 use crate::timestamp;
-use crate::unit_argument::find_argument;
+use crate::unit_argument::{find_argument, wider};
 
 /// Show the deployments of a set, or the versions of a unit
 #[derive(Debug, Args)]
@@ -32,18 +33,39 @@ pub(crate) struct Options {
 /// A unit or a set.
 #[derive(Debug, Args)]
 pub(super) struct Subject {
-    /// Unit name, or a template such as web@
+    /// Unit, template, process, set or domain
     #[arg(required_unless_present = "set")]
     unit: Option<String>,
     /// Name of a set, in place of a unit
     #[arg(long, value_name = "NAME", conflicts_with = "unit")]
-    pub(super) set: Option<GivenName>,
+    set: Option<GivenName>,
+}
+
+/// What a [`Subject`] stands for.
+pub(super) enum Found {
+    Set(String),
+    /// A unit or a template.
+    Unit(String),
 }
 
 impl Subject {
-    /// The unit; empty if a set is given.
-    pub(super) fn unit(&self) -> &str {
-        self.unit.as_deref().unwrap_or_default()
+    /// Looks the subject up. A domain stands for its set.
+    pub(super) async fn find(&self, client: &Client) -> anyhow::Result<Found> {
+        if let Some(set) = &self.set {
+            return Ok(Found::Set(set.qualified(client)));
+        }
+        let text = self.unit.as_deref().unwrap_or_default();
+        let argument = find_argument(client, text).await;
+        let Some((_, target)) = wider::find_target(client, &argument).await? else {
+            return Ok(Found::Unit(argument.name));
+        };
+        if let Some(set) = target.set() {
+            return Ok(Found::Set(set.to_owned()));
+        }
+        let service = Unclear::choose(text, target.services(), ToString::to_string)?;
+        Ok(Found::Unit(
+            service.map_or(argument.name, ToString::to_string),
+        ))
     }
 }
 
@@ -52,13 +74,13 @@ The cluster keeps the last 20 deployments of a set, and five earlier versions of
 undo\" returns to one of them; \"fleetctl diff\" compares two deployments.
 
 Examples:
-  fleetctl history --set shop
+  fleetctl history shop
   fleetctl history web@1";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    match &options.subject.set {
-        Some(set) => list_deployments(client, &set.qualified(client), options.output).await?,
-        None => list_versions(client, options.subject.unit(), options.output).await?,
+    match options.subject.find(client).await? {
+        Found::Set(set) => list_deployments(client, &set, options.output).await?,
+        Found::Unit(unit) => list_versions(client, unit, options.output).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -97,11 +119,10 @@ fn deployment_row(deployment: &Deployment) -> [String; 6] {
     ]
 }
 
-async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> anyhow::Result<()> {
-    let name = find_argument(client, unit).await.name;
+async fn list_versions(client: &Client, name: String, format: OutputFormat) -> anyhow::Result<()> {
     let response = client.unit_versions(&name).await;
     if let Err(ClientError::Api { code: 404, .. }) = response {
-        return Err(unit_or_set_not_found(client, &name).await);
+        return Err(unit_not_found(client, &name).await);
     }
     let versions = response.with_context(|| format!("Error retrieving the versions of {name}"))?;
     if format == OutputFormat::Json {

@@ -19,16 +19,23 @@ use crate::args::{SshPort, values};
 use crate::connect::Connection;
 use crate::journal_format::JournalMode;
 use crate::machines;
+use crate::namespace::GivenName;
 use crate::similar_units::unit_not_found;
-use crate::unit_argument::{UnitArgument, find_arguments};
+use crate::unit_argument::{UnitArgument, find_arguments, wider};
 use printer::Printer;
 
-/// Show the journal of units, from all machines
+/// Show the journal of applications or units, from all machines
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Unit names or patterns, such as 'web@*'
+    /// Sets, processes, domains, units, or patterns such as 'web@*'
     units: Vec<String>,
+    /// The same as an argument, as in journalctl; can be repeated
+    #[arg(short = 'u', long, value_name = "NAME", conflicts_with = "domain")]
+    unit: Vec<String>,
+    /// Show this set, even if a unit has the same name
+    #[arg(long, value_name = "NAME", conflicts_with = "domain")]
+    set: Option<GivenName>,
     /// Show the access log of a host name, by default of the last hour, in place of units
     #[arg(long, value_name = "HOST", conflicts_with = "units")]
     domain: Option<String>,
@@ -38,11 +45,20 @@ pub(crate) struct Options {
     /// Continue to print new entries
     #[arg(short = 'f', long, alias = "f", conflicts_with = "until")]
     follow: bool,
-    /// Show only entries of the last 10min, 2h, 1d, or since a date
-    #[arg(long, value_name = "TIME|DATE", value_parser = values::local_time)]
+    /// Show the newest entries first
+    #[arg(short = 'r', long, conflicts_with = "follow")]
+    reverse: bool,
+    /// Show the last 1000 entries
+    #[arg(short = 'e', long)]
+    pager_end: bool,
+    /// Show times in UTC
+    #[arg(long)]
+    utc: bool,
+    /// Show only entries since a time: 2h, '1 hour ago', yesterday, 10:00, or a date
+    #[arg(short = 'S', long, value_name = "TIME|DATE", allow_hyphen_values = true, value_parser = values::local_time)]
     since: Option<u64>,
     /// Show only entries until a time or date
-    #[arg(long, value_name = "TIME|DATE", value_parser = values::local_time)]
+    #[arg(short = 'U', long, value_name = "TIME|DATE", allow_hyphen_values = true, value_parser = values::local_time)]
     until: Option<u64>,
     /// Show only entries whose message matches this regular expression
     #[arg(short = 'g', long, value_name = "PATTERN")]
@@ -68,6 +84,20 @@ pub(crate) struct Options {
     /// The machine's SSH port.
     #[command(flatten)]
     port: SshPort,
+    /// Accepted for the users of journalctl.
+    #[command(flatten)]
+    habits: Habits,
+}
+
+/// Options of journalctl that make no difference here.
+#[derive(Debug, Args)]
+struct Habits {
+    #[arg(short = 'x', long, hide = true)]
+    catalog: bool,
+    #[arg(short = 'l', long, short_alias = 'a', alias = "all", hide = true)]
+    full: bool,
+    #[arg(long, short = 'q', alias = "quiet", hide = true)]
+    no_pager: bool,
 }
 
 const HELP: &str = "\
@@ -76,6 +106,7 @@ also matches upper case; if no entry matches it, the exit code is 1.
 
 Examples:
   fleetctl journal hello.service
+  fleetctl journal shop --since yesterday      all units of an application
   fleetctl journal --follow 'web@*' db         follow several units
   fleetctl journal -p err -g timeout web@      errors of all instances that mention a timeout
   fleetctl journal --since 1h -o json web@1    the last hour as JSON
@@ -84,12 +115,20 @@ Examples:
 /// Number of past entries without `--lines`, `--since`, `--until` and `--grep`.
 const DEFAULT_LINES: u64 = 10;
 
+/// Number of past entries with `--pager-end`, as in journalctl.
+const END_LINES: u64 = 1000;
+
 /// How far back an access log is read by default. Each machine must search all requests of that time.
 const ACCESS_LOG_TIME: Duration = Duration::from_secs(3600);
 
 pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let client = &cluster.client;
-    let arguments = find_arguments(client, &options.units).await;
+    let mut texts = [&options.units[..], &options.unit[..]].concat();
+    if let Some(set) = &options.set {
+        texts.extend(wider::patterns(&wider::find_set(client, set).await?.1));
+    }
+    let arguments = find_arguments(client, &texts).await;
+    let arguments = wider::widen_to_patterns(client, arguments).await?;
     let several_units = arguments.len() > 1 || arguments.iter().any(UnitArgument::is_pattern);
     let names: Vec<String> = arguments
         .into_iter()
@@ -184,6 +223,7 @@ async fn request(
 fn last_lines(options: &Options) -> Option<u64> {
     match options.lines.as_deref() {
         Some(lines) => lines.parse().ok(),
+        None if options.pager_end => Some(END_LINES),
         None if options.since.is_some() || options.until.is_some() => None,
         None if options.grep.is_some() && !options.follow => None,
         None => Some(DEFAULT_LINES),

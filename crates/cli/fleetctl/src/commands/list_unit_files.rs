@@ -13,7 +13,7 @@ use unitfile::UnitFile;
 
 use crate::args::{OutputFormat, TableOptions};
 use crate::listing::{Column, Listing};
-use crate::unit_argument::{is_selected, parse_arguments};
+use crate::unit_argument::{for_list, is_selected, parse_arguments};
 use crate::wait;
 
 /// List unit files and their desired states
@@ -61,13 +61,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let failed = "Error retrieving list of units from repository";
     let mut units = client.units().await.context(failed)?;
-    let selection = parse_arguments(client.namespace(), &options.units);
-    let mut missing = selection.clone();
+    let mut missing = parse_arguments(client.namespace(), &options.units);
     missing.retain(|argument| !units.iter().any(|unit| argument.matches(&unit.name)));
     if !missing.is_empty() {
         wait::until_created(client, &missing).await;
         units = client.units().await.context(failed)?;
     }
+    let selection = for_list(client, &options.units).await?;
     units.retain(|unit| is_selected(client.namespace(), &selection, &unit.name));
     if options.table.output == OutputFormat::Json {
         output::print_json(&units)?;

@@ -1,17 +1,23 @@
 //! `fleetctl load UNIT...` and `fleetctl start UNIT...`: schedule units, and start them.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::ExitCode;
 
+use crate::namespace::GivenName;
+use crate::unit_argument::{UnitArgument, service_of, wider};
 use anyhow::{Context, ensure};
 use api_types::v2::{MachineUnitState, UnitStatus};
+use application::Target;
 use clap::Args;
 use client::Client;
+use model::DesiredState;
 use model::{ActiveState, Activity};
 use terminal::output;
 
 use super::{exit_code, no_units, units_to_change};
 use crate::args::{Blocking, FileOptions};
-use crate::resolve::{FileAction, ResolvedUnit, resolve};
+use crate::resolve::{FileAction, ResolvedUnit, resolve_or_widen};
 use crate::unit_argument::is_template;
 use crate::unit_argument::{PodMembers, with_members, with_needed};
 use crate::unit_changes::{UnitChange, apply_changes};
@@ -38,6 +44,9 @@ pub(crate) struct Start {
 pub(crate) struct Options {
     /// Unit names, paths of unit files, or patterns for units of the cluster
     units: Vec<String>,
+    /// Select the units that the last successful deployment of a set has started
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["units", "replace"])]
+    set: Option<GivenName>,
     /// How to treat unit files.
     #[command(flatten)]
     files: FileOptions,
@@ -70,18 +79,27 @@ pub(crate) async fn run(
     goal: Goal,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
-    if options.units.is_empty() {
-        return Ok(no_units());
-    }
-    let arguments = units_to_change(client, &options.units, &options.blocking, |unit| {
+    let texts = match &options.set {
+        Some(set) => units_of(client, &wider::find_set(client, set).await?.1).await?,
+        None if options.units.is_empty() => return Ok(no_units()),
+        None => options.units.clone(),
+    };
+    let arguments = units_to_change(client, &texts, &options.blocking, |unit| {
         !is_template(&unit.name)
     })
     .await?;
     let arguments = with_needed(client, arguments).await;
     let arguments = with_members(client, arguments, PodMembers::StartingWithPod).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
-    let (units, watch) = resolve(client, &arguments, replace_up_to)
-        .await
+    let select = async |argument: &UnitArgument, target: &Target| {
+        // a directory is meant to be applied, and `load` would stop a unit that runs
+        if Path::new(&argument.text).is_dir() || options.files.replace || goal != Goal::Started {
+            return Ok(Vec::new());
+        }
+        units_of(client, target).await
+    };
+    let (units, watch) = resolve_or_widen(client, arguments, replace_up_to, select)
+        .await?
         .context(Goal::Submitted.error_prefix())?;
     refuse_templates(&units).context(goal.error_prefix())?;
     let changes: Vec<UnitChange> = units
@@ -90,6 +108,28 @@ pub(crate) async fn run(
         .collect();
     let failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
     Ok(exit_code(failed.is_empty()))
+}
+
+/// The units that start a target. Those of a set leave out the jobs that have run.
+async fn units_of(client: &Client, target: &Target) -> anyhow::Result<Vec<String>> {
+    let mut units = Vec::from_iter(target.copies());
+    if let Some(set) = target.set() {
+        let (_, success) = client.last_deployments(set).await?;
+        let success = success.with_context(|| {
+            format!("No deployment of set {set} has succeeded; run \"fleetctl apply\"")
+        })?;
+        let launched = success
+            .units
+            .iter()
+            .filter(|it| it.desired_state == DesiredState::Launched);
+        // by service, because the number of instances may have changed since
+        let services = BTreeSet::from_iter(launched.map(|unit| service_of(&unit.name)));
+        units.retain(|unit| {
+            let is_done = unit.kind.is_job() && unit.desired == DesiredState::Launched;
+            services.contains(unit.service.as_str()) && !is_done
+        });
+    }
+    Ok(units.iter().map(|unit| unit.name.to_string()).collect())
 }
 
 fn refuse_templates(units: &[ResolvedUnit]) -> anyhow::Result<()> {

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::earlier_release::relocation::until_moved;
 use crate::machines;
 use crate::similar_units::unit_not_found;
-use crate::unit_argument::find_argument;
+use crate::unit_argument::wider::find_only_copy;
 use crate::wait::{name, until_operation_ends};
 
 /// Move a unit to another machine, together with the units tied to it
@@ -53,7 +53,7 @@ Example:
 const STICKY_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let unit = find_argument(client, &options.unit).await.name;
+    let unit = find_only_copy(client, &options.unit).await?.name;
     let machine = machines::find_live(client, &options.machine)
         .await
         .context("Unable to move")?;

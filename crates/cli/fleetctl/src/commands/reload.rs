@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::bail;
+use application::Target;
 use clap::Args;
 use client::Client;
 use model::Verb;
@@ -10,7 +11,7 @@ use model::Verb;
 use super::{exit_code, suggest_instances, units_to_change};
 use crate::args::Blocking;
 use crate::orders::give_order;
-use crate::unit_argument::is_template;
+use crate::unit_argument::{UnitArgument, is_template, wider};
 
 /// Reload the configuration of running units, one after the other
 #[derive(Debug, Args)]
@@ -39,7 +40,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         super::is_scheduled,
     )
     .await?;
-    let names: Vec<String> = arguments
+    let select = async |_: &UnitArgument, target: &Target| super::restart::running_units(target);
+    let names: Vec<String> = wider::widen(client, arguments, select)
+        .await?
         .into_iter()
         .map(|argument| argument.name)
         .collect();

@@ -3,16 +3,20 @@
 use std::io::{IsTerminal, stderr};
 use std::process::ExitCode;
 
+use anyhow::ensure;
+use application::Target;
 use clap::Args;
 use client::Client;
-use model::{DesiredState, Verb};
+use model::{DesiredState, Kind, Verb};
 use terminal::output;
 
 use super::{exit_code, is_scheduled, no_units, suggest_instances, units_to_change};
 use crate::args::Blocking;
+use crate::namespace::GivenName;
 use crate::orders::give_order;
-use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
+use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve_or_widen};
 use crate::similar_units::{unit_not_found, with_similar_units};
+use crate::unit_argument::{UnitArgument, wider};
 use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
 
@@ -20,8 +24,11 @@ use crate::wait::Goal;
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Unit names or patterns, such as 'web@*'
+    /// Units, processes, sets, domains, or patterns such as 'web@*'
     units: Vec<String>,
+    /// Restart the services of this set, even if a unit has the same name
+    #[arg(long, value_name = "NAME", conflicts_with = "units")]
+    set: Option<GivenName>,
     /// How long to wait.
     #[command(flatten)]
     blocking: Blocking,
@@ -34,16 +41,19 @@ const HELP: &str = "\
 Each unit must stay healthy for UpdateSettleSec= before the next one follows. The
 first failure ends the restart. The cluster continues if the command is interrupted.
 
-Example:
-  fleetctl restart 'web@*'                     all instances of web@.service";
+Examples:
+  fleetctl restart web                         all instances of web@ or shop-web@
+  fleetctl restart shop                        all services of the set, but no jobs";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    if options.units.is_empty() {
-        return Ok(no_units());
-    }
-    let arguments =
-        units_to_change(client, &options.units, &options.blocking, is_scheduled).await?;
-    let units = match resolve(client, &arguments, None).await {
+    let texts = match &options.set {
+        Some(set) => running_units(&wider::find_set(client, set).await?.1)?,
+        None if options.units.is_empty() => return Ok(no_units()),
+        None => options.units.clone(),
+    };
+    let arguments = units_to_change(client, &texts, &options.blocking, is_scheduled).await?;
+    let select = async |_: &UnitArgument, target: &Target| running_units(target);
+    let units = match resolve_or_widen(client, arguments, None, select).await? {
         Ok((units, _)) => units,
         Err(error) => return Err(unresolved(client, error).await),
     };
@@ -57,6 +67,21 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let names = existing.iter().map(|unit| unit.name.to_string()).collect();
     let failed = give_order(client, Verb::Restart, names, &options.blocking).await?;
     Ok(exit_code(failed.is_empty() && sent.refused.is_empty()))
+}
+
+/// The launched units of a target. Those of a set are its services: a restart would run its jobs.
+pub(super) fn running_units(target: &Target) -> anyhow::Result<Vec<String>> {
+    let units = target.copies().filter(|unit| {
+        let fits = target.set().is_none() || matches!(unit.kind, Kind::Service { .. });
+        fits && (unit.desired == DesiredState::Launched || unit.is_running)
+    });
+    let names = Vec::from_iter(units.map(|unit| unit.name.to_string()));
+    let (name, full_name) = (target.meaning.name(), wider::full_name(target));
+    ensure!(
+        !names.is_empty(),
+        "No service of {name} is started; run \"fleetctl start {full_name}\""
+    );
+    Ok(names)
 }
 
 /// Words the error for an argument that cannot be resolved. For an unknown unit, scripts get the

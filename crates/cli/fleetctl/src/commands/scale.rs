@@ -16,7 +16,7 @@ use unitfile::UnitName;
 use super::exit_code;
 use crate::args::Blocking;
 use crate::earlier_release;
-use crate::unit_argument::find_argument;
+use crate::unit_argument::wider::find_service;
 use crate::wait::{Goal, request_refused, until_operation_ends, wait_limit};
 
 /// How long the command waits for the removal of instances in spite of `--no-block`.
@@ -26,7 +26,7 @@ const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Template, such as web@
+    /// Template or process, such as web@ or web
     template: String,
     /// Number of instances
     #[arg(value_parser = clap::value_parser!(u32).range(0..=i64::from(model::requirements::MAX_INSTANCES)))]
@@ -157,7 +157,9 @@ async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::
 }
 
 async fn parse_template(client: &Client, argument: &str) -> anyhow::Result<UnitName> {
-    let name = find_argument(client, argument).await.name;
+    let name = find_service(client, argument, |unit| unit.service.is_template())
+        .await?
+        .name;
     let template =
         UnitName::parse(&name).with_context(|| format!("{name:?} is not a valid unit name"))?;
     ensure!(

@@ -11,7 +11,7 @@ use ssh::quote;
 use crate::args::{SshOptions, SshPort};
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, machines_of_unit};
-use crate::unit_argument::find_argument;
+use crate::unit_argument::wider::find_any_copy;
 use crate::{hosts, remote};
 
 /// Open a shell on a machine, or run a command there
@@ -150,7 +150,7 @@ async fn find_machine(client: &Client, text: &str) -> anyhow::Result<MachineRef>
 
 /// Finds the machine of a unit.
 async fn find_by_unit(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
-    let argument = find_argument(client, text).await;
+    let argument = find_any_copy(client, text).await?;
     let found = if argument.has_valid_name() {
         client.unit(&argument.name).await?
     } else {

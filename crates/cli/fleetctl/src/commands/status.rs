@@ -1,10 +1,13 @@
-//! `fleetctl status UNIT...`: shows what `systemctl status` prints on the machines of the units.
+//! `fleetctl status NAME...`: shows whether applications work, or what `systemctl status` prints on the
+//! machines of units.
 
+use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use api_types::v1;
 use api_types::v2::UnitReport;
+use application::Meaning;
 use clap::Args;
 use client::{Client, ClientError, unit_file};
 use model::escape;
@@ -14,23 +17,32 @@ use terminal::color::{self, Color};
 use terminal::output;
 
 use super::why;
-use crate::args::{IgnoredBlocking, SshPort};
+use crate::args::{IgnoredBlocking, OutputFormat, SshPort};
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, machines_of_unit};
+use crate::namespace::GivenName;
 use crate::similar_units::unit_not_found;
-use crate::unit_argument::{UnitArgument, find_arguments, instances_pattern};
-use crate::{remote, wait};
+use crate::unit_argument::{
+    UnitArgument, find_arguments, instances_pattern, note_on_terminal, wider,
+};
+use crate::{application_status, remote, wait};
 
-/// Show the systemd status of units
+/// Show whether an application or a unit works
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Unit names or patterns, such as 'web@*'
+    /// Sets, processes, domains, units, or patterns such as 'web@*'
     units: Vec<String>,
+    /// Show this set, even if a unit has the same name
+    #[arg(long, value_name = "NAME", conflicts_with = "units")]
+    set: Option<GivenName>,
+    /// Output format; JSON describes a unit's whole service
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    output: OutputFormat,
     /// The machine's SSH port.
     #[command(flatten)]
     port: SshPort,
-    /// Show only this machine (name or ID prefix)
+    /// Show a unit only on this machine (name or ID prefix)
     #[arg(short = 'm', long, value_name = "MACHINE")]
     machine: Option<String>,
     /// Accepted for scripts; there is nothing to wait for.
@@ -39,17 +51,74 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Shows what `systemctl status` prints on the units' machines. The exit code is that of systemctl: 0
-for an active unit, 3 for an inactive one. Ends at the first unit that is not active, unless a
-pattern is given.
+For a set, a process or a domain, shows whether it works: what visitors get, its processes, its last
+deployment and its data. For a fault, it names the first cause and the remedy. The exit code is 0 if
+the state is \"working\", and otherwise 3. Without a name, a terminal gets a list of all sets.
+
+For a unit, shows what `systemctl status` prints on its machines. The exit code is that of
+systemctl: 0 for an active unit, 3 for an inactive one. Ends at the first unit that is not active,
+unless a pattern is given.
 
 Examples:
+  fleetctl status
+  fleetctl status shop.example.com
+  fleetctl status --output json shop
   fleetctl status hello.service
   fleetctl status 'web@*'";
 
-/// Shows units. As in fleet 1.0, ends at the first one that is not active, with the exit code of
-/// systemctl. All units that match a pattern are shown.
 pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
+    let (client, format) = (&cluster.client, options.output);
+    if let Some(set) = &options.set {
+        let (catalog, target) = wider::find_set(client, set).await?;
+        return Ok(application_status::show(client, catalog, target, format)
+            .await?
+            .into());
+    }
+    // as in fleet 1.0, a script whose list of units is empty gets nothing
+    if options.units.is_empty() && (format == OutputFormat::Json || stdout().is_terminal()) {
+        return application_status::list(client, format).await;
+    }
+    show_units(cluster, options).await
+}
+
+/// Shows the application that an argument stands for, and returns the exit code. `None` if the argument
+/// names a unit, or nothing. With JSON, a unit stands for its service.
+async fn show_application(
+    client: &Client,
+    argument: &UnitArgument,
+    format: OutputFormat,
+) -> anyhow::Result<Option<u8>> {
+    let mut found = wider::find_target(client, argument).await;
+    if !matches!(found, Ok(None)) {
+        // a deployment may be about to create a unit with this name
+        wait::until_created(client, std::slice::from_ref(argument)).await;
+        if argument.has_valid_name() && client.unit(&argument.name).await?.is_some() {
+            found = Ok(None);
+        }
+    }
+    let (catalog, target) = match found? {
+        Some(found) => found,
+        None if format == OutputFormat::Text => return Ok(None),
+        None => {
+            let catalog = client.catalog().await.context("Error retrieving units")?;
+            let Some(unit) = catalog
+                .units()
+                .find(|unit| unit.name.as_str() == argument.name)
+            else {
+                return Err(unit_not_found(client, &argument.name).await);
+            };
+            let target = catalog.target(Meaning::Service(unit.service.clone()));
+            (catalog, target)
+        }
+    };
+    application_status::show(client, catalog, target, format)
+        .await
+        .map(Some)
+}
+
+/// Shows units. As in fleet 1.0, ends at the first one that is not active, with the exit code of
+/// systemctl. All applications, and all units that match a pattern, are shown.
+async fn show_units(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let client = &cluster.client;
     let machine_ids = match &options.machine {
         Some(machine) => vec![machines::find_live(client, machine).await?.id],
@@ -57,7 +126,15 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
     };
     let mut first_failure = 0;
     let mut is_first = true;
-    for argument in find_arguments(client, &options.units).await {
+    let arguments = find_arguments(client, &options.units).await;
+    note_on_terminal(client, &arguments).await;
+    for argument in arguments {
+        if let Some(exit_code) = show_application(client, &argument, options.output).await? {
+            if first_failure == 0 {
+                first_failure = exit_code;
+            }
+            continue;
+        }
         // a template stands for its instances
         let instances = instances_pattern(&argument.name);
         let is_pattern = argument.is_pattern() || instances.is_some();

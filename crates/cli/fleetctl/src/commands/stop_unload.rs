@@ -10,12 +10,13 @@ use model::{DesiredState, Verb};
 use terminal::output;
 use unitfile::UnitName;
 
-use super::{exit_code, is_scheduled, no_units, suggest_instances, units_to_change};
+use super::{exit_code, is_scheduled, no_units, suggest_instances, units_to_end};
 use crate::activated::is_activated;
 use crate::args::Blocking;
+use crate::namespace::GivenName;
 use crate::orders::give_order;
 use crate::orphans;
-use crate::unit_argument::{PodMembers, UnitArgument, with_members};
+use crate::unit_argument::{PodMembers, UnitArgument, wider, with_members};
 use crate::unit_changes::{UnitChange, apply_changes, has_copies_to_unload};
 use crate::wait::Goal;
 
@@ -24,7 +25,7 @@ use crate::wait::Goal;
 #[command(after_help = STOP_HELP)]
 pub(crate) struct Stop {
     #[command(flatten)]
-    pub(super) options: Options,
+    pub(super) options: Selection,
 }
 
 /// Stop and unschedule units; the cluster keeps their unit files
@@ -32,7 +33,17 @@ pub(crate) struct Stop {
 #[command(after_help = UNLOAD_HELP)]
 pub(crate) struct Unload {
     #[command(flatten)]
-    pub(super) options: Options,
+    pub(super) options: Selection,
+}
+
+/// Options of `stop` and `unload`.
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    #[command(flatten)]
+    options: Options,
+    /// Select all units of a set, including its timers
+    #[arg(long, value_name = "NAME", conflicts_with = "units")]
+    set: Option<GivenName>,
 }
 
 /// Options of `stop`, `unload` and `destroy`.
@@ -46,8 +57,9 @@ pub(crate) struct Options {
 }
 
 const STOP_HELP: &str = "\
-Example:
-  fleetctl stop hello.service";
+Examples:
+  fleetctl stop hello.service
+  fleetctl stop --set shop                     \"fleetctl start --set shop\" starts it again";
 
 const UNLOAD_HELP: &str = "\
 Example:
@@ -56,13 +68,23 @@ Example:
 pub(crate) async fn run(
     client: &Client,
     goal: Goal,
-    options: &Options,
+    Selection { options, set }: &Selection,
 ) -> anyhow::Result<ExitCode> {
-    if options.units.is_empty() {
+    let texts = match set {
+        Some(set) => units_of_set(client, set, goal).await?,
+        None => options.units.clone(),
+    };
+    if texts.is_empty() {
         return Ok(no_units());
     }
-    let arguments =
-        units_to_change(client, &options.units, &options.blocking, is_scheduled).await?;
+    let arguments = units_to_end(
+        client,
+        goal.command(),
+        &texts,
+        &options.blocking,
+        is_scheduled,
+    )
+    .await?;
     let arguments = with_members(client, arguments, PodMembers::All).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
@@ -98,6 +120,17 @@ pub(crate) async fn run(
         .collect();
     print_success(goal, &done, failed.is_empty());
     Ok(exit_code(failed.is_empty() && !any_refused))
+}
+
+/// The scheduled units of a set. A stop leaves out the jobs that have ended, so that the next start of
+/// the set does not run them again.
+async fn units_of_set(client: &Client, set: &GivenName, goal: Goal) -> anyhow::Result<Vec<String>> {
+    let (_, target) = wider::find_set(client, set).await?;
+    let units = target.copies().filter(|unit| {
+        let has_ended = unit.kind.is_job() && !unit.is_running;
+        unit.desired != DesiredState::Inactive && !(goal == Goal::Stopped && has_ended)
+    });
+    Ok(units.map(|unit| unit.name.to_string()).collect())
 }
 
 /// Whether a unit runs although its desired state is only `loaded`, for example because a socket

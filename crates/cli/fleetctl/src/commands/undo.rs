@@ -13,11 +13,10 @@ use unit_directory::UndoError;
 use unitfile::UnitName;
 
 use super::exit_code;
-use super::history::{Subject, submitted};
+use super::history::{Found, Subject, submitted};
 use crate::args::Blocking;
 use crate::problems;
-use crate::similar_units::unit_or_set_not_found;
-use crate::unit_argument::find_argument;
+use crate::similar_units::unit_not_found;
 use crate::unit_changes::{follow_replacements, replace_files};
 use crate::{deployment, earlier_release};
 
@@ -32,13 +31,13 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N|VERSION")]
     to: Option<String>,
     /// Describe the deployment for "fleetctl history"
-    #[arg(short, long, value_name = "TEXT", conflicts_with = "unit")]
+    #[arg(short, long, value_name = "TEXT")]
     message: Option<String>,
     /// Show what would change in the set, and change nothing
-    #[arg(long, conflicts_with = "unit")]
+    #[arg(long)]
     dry_run: bool,
     /// Stop the set, and also return its volumes to the backups from before the undone deployment
-    #[arg(long, conflicts_with = "unit")]
+    #[arg(long)]
     with_data: bool,
     /// Keep the present values of all credentials, such as a password that was changed since
     #[arg(long)]
@@ -49,7 +48,7 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-With --set, the unit files, credentials and numbers of instances return together, as the next
+For a set, the unit files, credentials and numbers of instances return together, as the next
 deployment. By default, that is the last deployment that succeeded before the present one.
 
 --with-data takes back a migration. All units of the set stop, the backups of
@@ -64,16 +63,22 @@ After an apply that has failed, `undo` never goes back further than to the state
 unless --to says so. \"fleetctl history\" lists the numbers and versions.
 
 Examples:
-  fleetctl undo --set shop
-  fleetctl undo --set shop --to 9
-  fleetctl undo --set shop --with-data
+  fleetctl undo shop
+  fleetctl undo shop --to 9
+  fleetctl undo shop --with-data
   fleetctl undo hello.service --to 3fa2b1c
   fleetctl undo web@                           all instances of web@.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    match &options.subject.set {
-        Some(set) => undo_set(client, &set.qualified(client), options).await,
-        None => undo_unit(client, options.subject.unit(), options).await,
+    match options.subject.find(client).await? {
+        Found::Set(set) => undo_set(client, &set, options).await,
+        Found::Unit(unit) if options.dry_run || options.with_data || options.message.is_some() => {
+            output::eprint(&format!(
+                "Error: --dry-run, --with-data and --message need a set, and {unit} is none. Run 'fleetctl help undo' for usage."
+            ));
+            Ok(ExitCode::from(crate::USAGE_ERROR))
+        }
+        Found::Unit(unit) => undo_unit(client, unit, options).await,
     }
 }
 
@@ -122,8 +127,11 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
     Ok(exit_code(succeeded))
 }
 
-async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Result<ExitCode> {
-    let argument = find_argument(client, unit).await.name;
+async fn undo_unit(
+    client: &Client,
+    argument: String,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
     let name = UnitName::parse(&argument)
         .with_context(|| format!("{argument:?} is not a valid unit name"))?;
     let request = UnitUndoRequest {
@@ -148,13 +156,13 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
         Err(error) if error.is_unsupported() => {
             match earlier_release::undo::plan(client, &name, &request).await? {
                 Err(UndoError::NoSuchUnit) => {
-                    return Err(unit_or_set_not_found(client, &argument).await);
+                    return Err(unit_not_found(client, &argument).await);
                 }
                 planned => planned.map(|plan| (plan.described, Some(plan.files)))?,
             }
         }
         Err(ClientError::Api { code: 404, .. }) => {
-            return Err(unit_or_set_not_found(client, &argument).await);
+            return Err(unit_not_found(client, &argument).await);
         }
         // the message names the unit
         Err(error @ ClientError::Api { code: 409, .. }) => return Err(error.into()),

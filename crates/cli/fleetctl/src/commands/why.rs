@@ -17,14 +17,14 @@ use terminal::{format, output, table, warnings};
 use crate::args::OutputFormat;
 use crate::handover::{how_to_keep, previous_machine};
 use crate::similar_units::unit_not_found;
-use crate::unit_argument::find_argument;
-use crate::{orphans, overrides};
+use crate::unit_argument::{find_argument, wider};
+use crate::{application_status, orphans, overrides};
 
 /// Explain why a unit runs on its machine, or why it is pending
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Unit name
+    /// Unit, process, set or domain
     unit: String,
     /// Output format
     #[arg(short = 'o', long, value_enum, default_value = "text")]
@@ -35,21 +35,33 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-For a pending unit, lists why each machine cannot run it, and what would have to change.
+For a pending unit, lists why each machine cannot run it, and what would have to change. For a
+name that stands for several units, shows the same as \"fleetctl status\".
 
 Examples:
   fleetctl why web@3
   fleetctl why --output json web@3";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let name = find_argument(client, &options.unit).await.name;
+    let argument = find_argument(client, &options.unit).await;
+    let name = argument.name.clone();
     let found = client
         .explain(&name)
         .await
         .with_context(|| format!("Error explaining unit {name}"))?;
     let Some(explanation) = found else {
         let Some(description) = orphans::find(client, |orphan| orphan == name).await else {
-            return Err(unit_not_found(client, &name).await);
+            let Some((catalog, target)) = wider::find_target(client, &argument).await? else {
+                return Err(unit_not_found(client, &name).await);
+            };
+            // one unit has a placement to explain; several have a first cause
+            let mut copies = target.copies().map(|unit| unit.name.to_string());
+            if let (Some(unit), None, None) = (copies.next(), copies.next(), target.set()) {
+                return Box::pin(run(client, &Options { unit, ..*options })).await;
+            }
+            drop(copies);
+            application_status::show(client, catalog, target, options.output).await?;
+            return Ok(ExitCode::SUCCESS);
         };
         output::print(&description);
         return Ok(ExitCode::SUCCESS);

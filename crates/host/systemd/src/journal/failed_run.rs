@@ -1,8 +1,8 @@
 //! Chooses the messages that explain why a run of a unit has failed.
 
+use model::program_output;
 use unitfile::UnitName;
 
-use super::program_output;
 use super::{Entry, PROCESS_EXITED, ROUTINE_MESSAGES, without_name};
 
 /// The message that the kernel has killed a process for lack of memory.

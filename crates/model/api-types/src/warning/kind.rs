@@ -96,6 +96,8 @@ kinds! {
     OutsideNamespace = "outside-namespace",
     /// a machine's own drop-in overrides a unit file
     Override = "override",
+    /// a pattern without a type passes over timers or other units that are no services
+    PartialPattern = "partial-pattern",
     /// a unit depends on one that may run on another machine
     SeparatedUnits = "separated-units",
     /// two sets have the same container name, alias or volume

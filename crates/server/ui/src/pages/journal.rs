@@ -25,15 +25,17 @@ use crate::unit_view::UnitView;
 use crate::widgets::{Health, command, excerpt, shortened, time};
 
 /// Lines in the view of the journal.
-const MAX_LINES: u64 = 500;
+pub(crate) const MAX_LINES: u64 = 500;
 /// Machines whose journals are read. Each of them runs a journalctl for it.
 const MAX_MACHINES: usize = 8;
 /// Characters of a message that are shown.
 const MAX_MESSAGE: usize = 4000;
 /// How long a view waits for the journals. A machine may have lost its power a moment ago.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long it waits for a search, which reads all entries.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Selects the last entries of a unit.
+/// Selects the last entries of units.
 #[derive(Deserialize)]
 pub(crate) struct Selection {
     /// IDs, separated by commas.
@@ -42,16 +44,15 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// Selects the machines of a unit, those with problems first, and then those of its latest events.
-    fn new(unit: &UnitView, lines: u64, now: u64) -> Self {
-        let rows = unit.rows(now);
-        let events = unit.events.iter().rev();
-        let earlier = events.flat_map(|event| [&*event.machine_id, &*event.from_machine_id]);
+    /// Selects the first of these machines that are online.
+    pub(crate) fn new<'a>(
+        ids: impl Iterator<Item = &'a str>,
+        index: &MachineIndex,
+        lines: u64,
+    ) -> Self {
         let mut machines = BTreeSet::new();
-        for id in rows.iter().map(|row| row.machine).chain(earlier) {
-            if machines.len() < MAX_MACHINES
-                && unit.machines.find(id).is_ok_and(|it| it.summary.live)
-            {
+        for id in ids {
+            if machines.len() < MAX_MACHINES && index.find(id).is_ok_and(|it| it.summary.live) {
                 machines.insert(id);
             }
         }
@@ -61,9 +62,9 @@ impl Selection {
         }
     }
 
-    fn request(&self, unit: &str, follow: bool) -> JournalRequest {
+    fn request(&self, units: Vec<String>, follow: bool) -> JournalRequest {
         JournalRequest {
-            units: vec![unit.to_owned()],
+            units,
             machines: self
                 .machines
                 .split(',')
@@ -78,6 +79,15 @@ impl Selection {
             ..JournalRequest::default()
         }
     }
+}
+
+/// The journal of a unit or an application.
+pub(crate) struct Source<'a> {
+    /// The address of the view of its unit or application.
+    pub(crate) path: String,
+    pub(crate) units: Vec<String>,
+    pub(crate) selection: Selection,
+    pub(crate) machines: &'a MachineIndex,
 }
 
 pub(crate) async fn get(
@@ -101,61 +111,94 @@ pub(crate) async fn get(
     ))
 }
 
-/// Shows the last entries of a unit, and tells the script where to follow them.
+/// Shows the last entries of a unit, from its machines, those with problems first, and then from those
+/// of its latest events.
 pub(crate) async fn latest(visit: &Visit, unit: &UnitView, lines: u64, update: &Update) -> Markup {
-    let selection = Selection::new(unit, lines, visit.now);
-    if selection.machines.is_empty() {
-        return html! { p.muted { "No machine that is online has run the unit lately." } };
+    let rows = unit.rows(visit.now);
+    let events = unit.events.iter().rev();
+    let earlier = events.flat_map(|event| [&*event.machine_id, &*event.from_machine_id]);
+    let ids = rows.iter().map(|row| row.machine).chain(earlier);
+    let source = Source {
+        path: unit_path(unit.name()),
+        units: vec![unit.name().to_owned()],
+        selection: Selection::new(ids, &unit.machines, lines),
+        machines: &unit.machines,
+    };
+    source.latest(&visit.client, update).await
+}
+
+impl Source<'_> {
+    /// Shows the last entries, and tells the script where to follow them.
+    pub(crate) async fn latest(&self, client: &Client, update: &Update) -> Markup {
+        let Selection { machines, lines } = &self.selection;
+        if machines.is_empty() {
+            return html! { p.muted { "No machine that is online has run the unit lately." } };
+        }
+        let mut entries = VecDeque::new();
+        // a live update of an open page needs no entries, because its script follows the journal
+        if !update.is_update {
+            let request = self.selection.request(self.units.clone(), false);
+            entries = self.read(client, request, READ_TIMEOUT).await;
+        }
+        let path = format!("{}/journal/follow", self.path);
+        let address = with_query(
+            &path,
+            &[("machines", machines), ("lines", &lines.to_string())],
+        );
+        log(&entries, Some(&address))
     }
-    let mut entries = VecDeque::new();
-    // a live update of an open page needs no entries, because its script follows the journal
-    if !update.is_update {
-        match timeout(
-            READ_TIMEOUT,
-            read(&visit.client, unit, &selection, &mut entries),
-        )
-        .await
-        {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                entries.push_back(warning(&format!("Cannot read the journal: {error}")))
+
+    /// Shows the last entries that contain a text, in upper or lower case.
+    pub(crate) async fn search(&self, client: &Client, text: &str) -> Markup {
+        let escape = |char: char| {
+            char.is_ascii_punctuation()
+                .then_some('\\')
+                .into_iter()
+                .chain([char])
+        };
+        let request = JournalRequest {
+            // journalctl ignores the case of a pattern that has no capitals
+            grep: text.to_lowercase().chars().flat_map(escape).collect(),
+            lines: None,
+            ..self.selection.request(self.units.clone(), false)
+        };
+        log(&self.read(client, request, SEARCH_TIMEOUT).await, None)
+    }
+
+    async fn read(
+        &self,
+        client: &Client,
+        request: JournalRequest,
+        limit: Duration,
+    ) -> VecDeque<Markup> {
+        let mut entries = VecDeque::new();
+        let read = async {
+            let mut journal = client.journal(request).await?;
+            while let Some(item) = journal.next_item().await? {
+                entries.extend(line(&item, self.machines));
+                if entries.len() as u64 > self.selection.lines {
+                    entries.pop_front();
+                }
             }
-            Err(_) => entries.push_back(warning(
-                "Entries are missing: a machine has not answered in time",
-            )),
-        }
-    }
-    let path = format!("{}/journal/follow", unit_path(unit.name()));
-    let address = with_query(
-        &path,
-        &[
-            ("machines", &selection.machines),
-            ("lines", &lines.to_string()),
-        ],
-    );
-    html! {
-        div.journal role="log" aria-live="off" aria-label="Journal" tabindex="0" {
-            div data-follow=(address) { @for entry in entries { (entry) } }
-        }
+            Ok::<_, ClientError>(())
+        };
+        let failure = match timeout(limit, read).await {
+            Ok(result) => result
+                .err()
+                .map(|error| format!("Cannot read the journal: {error}")),
+            Err(_) => Some("Entries are missing: a machine has not answered in time".to_owned()),
+        };
+        entries.extend(failure.as_deref().map(warning));
+        entries
     }
 }
 
-async fn read(
-    client: &Client,
-    unit: &UnitView,
-    selection: &Selection,
-    entries: &mut VecDeque<Markup>,
-) -> std::result::Result<(), ClientError> {
-    let mut journal = client
-        .journal(selection.request(unit.name(), false))
-        .await?;
-    while let Some(item) = journal.next_item().await? {
-        entries.extend(line(&item, &unit.machines));
-        if entries.len() as u64 > selection.lines {
-            entries.pop_front();
+fn log(entries: &VecDeque<Markup>, followed_at: Option<&str>) -> Markup {
+    html! {
+        div.journal role="log" aria-live="off" aria-label="Journal" tabindex="0" {
+            div data-follow=[followed_at] { @for entry in entries { (entry) } }
         }
     }
-    Ok(())
 }
 
 /// `/units/NAME/journal/follow`: the last entries and all further ones, as server-sent events.
@@ -164,8 +207,17 @@ pub(crate) async fn follow(
     Path(name): Path<String>,
     Query(selection): Query<Selection>,
 ) -> Result<impl IntoResponse> {
-    let machines = MachineIndex::read(&visit.client).await?;
-    let journal = visit.client.journal(selection.request(&name, true)).await?;
+    stream(visit.client, vec![name], selection).await
+}
+
+/// Streams the journal of units to the script.
+pub(crate) async fn stream(
+    client: Client,
+    units: Vec<String>,
+    selection: Selection,
+) -> Result<impl IntoResponse> {
+    let machines = MachineIndex::read(&client).await?;
+    let journal = client.journal(selection.request(units, true)).await?;
     let lines = stream::unfold((journal, machines), |(mut journal, machines)| async move {
         loop {
             // end the stream even after an error: the browser connects again

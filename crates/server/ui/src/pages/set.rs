@@ -1,12 +1,17 @@
-//! `/sets/NAME`: an application with its units, one deployment in detail, and its history.
+//! `/sets/NAME`: an application with its status, its units, one deployment in detail, and its history.
 
 mod addresses;
+pub(crate) mod journal;
+mod status;
 
 use std::collections::{BTreeSet, HashSet};
 
 use api_types::v2::{Deployment, DeploymentUnit, Load};
+use application::Meaning;
 use axum::Extension;
 use axum::extract::{Path, Query};
+use axum::response::Response;
+use client::Depth;
 use maud::{Markup, Render, html};
 use model::progress::Spelling;
 use model::{Phase, Progress, Rollout};
@@ -39,25 +44,32 @@ pub(crate) async fn get(
     Extension(visit): Extension<Visit>,
     Path(name): Path<String>,
     Query(parameters): Query<Parameters>,
-) -> Result<Page> {
+) -> Result<Response> {
+    let view = view(visit.clone(), name.clone(), parameters).await;
+    super::lookup::or_redirect(&visit.client, &name, &set_path(&name), view).await
+}
+
+async fn view(visit: Visit, name: String, parameters: Parameters) -> Result<Page> {
     let Visit { client, now, .. } = &visit;
-    let (sets, summaries, statuses, machines) = tokio::try_join!(
-        client.sets(),
-        client.unit_summaries(),
-        client.unit_statuses(),
-        MachineIndex::read(client)
-    )?;
+    let (sets, catalog, machines) =
+        tokio::try_join!(client.sets(), client.catalog(), MachineIndex::read(client))?;
     let set = sets.into_iter().find(|set| set.name == name);
     let set = set.ok_or_else(|| Error::not_found("set", &name))?;
-    let own = summaries.iter().filter(|unit| unit.set == name);
-    let (templates, own): (Vec<&str>, Vec<&str>) = own
-        .map(|unit| &*unit.name)
+    let target = catalog.target(Meaning::Set(name.clone()));
+    let lists = client.lists(catalog, None, *now).await?;
+    let status = client
+        .application_status(&lists, target.clone(), Depth::Logs)
+        .await?;
+    let (templates, own): (Vec<&str>, Vec<&str>) = target
+        .units
+        .iter()
+        .map(|unit| unit.name.as_str())
         .partition(|unit| is_template(unit));
     let own: HashSet<&str> = own.into_iter().collect();
-    let statuses = Vec::from_iter(statuses.iter().filter(|it| own.contains(&*it.name)));
+    let statuses = Vec::from_iter(lists.statuses.values().filter(|it| own.contains(&*it.name)));
     let addresses = addresses::list(client, &statuses).await;
     let rows = unit_row::rows(statuses, *now);
-    let mut timers = client.timers(&[]).await.unwrap_or_default().timers;
+    let mut timers = lists.timers.clone();
     timers.retain(|timer| own.contains(&*timer.unit));
     // a set has no deployment if an earlier release has created its units
     let (history, shown) = match &set.deployment {
@@ -85,8 +97,10 @@ pub(crate) async fn get(
     }));
     let load = load_of(&visit, &own).await;
     let body = html! {
-        div.title { h1 { (name) " " (sets::units(&set)) } (actions::buttons(&visit, &set_path(&name), &offered)) }
+        div.title { h1 { (name) " " (status::badge(status.state)) } (actions::buttons(&visit, &set_path(&name), &offered)) }
+        (status::section(&status, &machines, *now))
         (addresses)
+        (status::data(&visit, &status, &machines))
         (shown)
         section #units {
             div.heading {

@@ -7,6 +7,7 @@ mod versions;
 use api_types::v2::{UnitStatus, UnitVersion};
 use axum::Extension;
 use axum::extract::{Path, Query};
+use axum::response::Response;
 use client::Client;
 use maud::{Markup, html};
 use model::DesiredState;
@@ -33,9 +34,14 @@ pub(crate) async fn get(
     Extension(visit): Extension<Visit>,
     Path(name): Path<String>,
     Query(update): Query<Update>,
-) -> Result<Page> {
+) -> Result<Response> {
+    let view = view(visit.clone(), &name, update).await;
+    super::lookup::or_redirect(&visit.client, &name, &unit_path(&name), view).await
+}
+
+async fn view(visit: Visit, name: &str, update: Update) -> Result<Page> {
     let Visit { client, now, .. } = &visit;
-    let unit = UnitView::read(client, &name).await?;
+    let unit = UnitView::read(client, name).await?;
     let service = unit.service();
     // for a template, show the versions of an instance: its own also change with `Instances=`
     let versioned = unit.instances.first().unwrap_or(unit.status());

@@ -73,6 +73,7 @@ pub(crate) async fn get(
     } else {
         "No unit matches"
     };
+    let hint = super::lookup::hint(&visit.client, filter.q.trim()).await;
     let body = html! {
         div.title {
             h1 { "Units" }
@@ -82,6 +83,7 @@ pub(crate) async fn get(
                 button { "Search" }
             }
         }
+        (hint)
         @for notice in crate::min_ready::notices(&units, machines.offline()) { p.notice.warning { (notice) } }
         (namespaces::tabs("/units", units.iter().map(|unit| unit.name.as_str()), &filter.namespace))
         nav.tabs aria-label="States" {

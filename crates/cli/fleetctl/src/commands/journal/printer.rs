@@ -14,6 +14,7 @@ use crate::journal_format::Formatter;
 pub(super) struct Printer {
     formatter: Formatter,
     is_following: bool,
+    is_reversed: bool,
     /// Past entries that are not printed yet. For `--lines=10`, three machines send up to 30
     /// entries, of which the last 10 remain here.
     past: VecDeque<String>,
@@ -41,11 +42,18 @@ impl Printer {
                 names_unit: is_terminal && several_units,
                 is_terminal,
                 has_colors: color::is_enabled(),
-                time_zone: TimeZone::system(),
+                time_zone: if options.utc {
+                    TimeZone::UTC
+                } else {
+                    TimeZone::system()
+                },
             },
             is_following: options.follow,
+            is_reversed: options.reverse,
             past: VecDeque::new(),
-            max_past: lines.map(|lines| usize::try_from(lines).unwrap_or(usize::MAX)),
+            max_past: lines
+                .or(options.reverse.then_some(u64::MAX))
+                .map(|lines| usize::try_from(lines).unwrap_or(usize::MAX)),
             has_entries: false,
             boot: None,
             has_several_machines: false,
@@ -72,15 +80,23 @@ impl Printer {
 
     /// Prints the past entries. Returns `false` if stdout has been closed.
     pub(super) fn finish_past(&mut self) -> bool {
+        // in reverse order, nothing can be printed before the end
+        self.is_reversed || self.print_past()
+    }
+
+    fn print_past(&mut self) -> bool {
         self.max_past = None;
-        let past = std::mem::take(&mut self.past);
+        let mut past = Vec::from(std::mem::take(&mut self.past));
+        if self.is_reversed {
+            past.reverse();
+        }
         let text: Vec<u8> = past.iter().flat_map(|line| self.format(line)).collect();
         text.is_empty() || output::write_bytes(&text)
     }
 
     /// Prints what is left at the end of the journal.
     pub(super) fn finish(&mut self) {
-        self.finish_past();
+        self.print_past();
         if !self.has_entries && !self.is_following && self.formatter.mode.has_notes() {
             output::print("-- No entries --");
         }

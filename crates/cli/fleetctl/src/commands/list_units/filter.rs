@@ -8,7 +8,7 @@ use terminal::warnings;
 use super::Options;
 use super::row::{PENDING, Row};
 use crate::machines;
-use crate::unit_argument::{UnitArgument, is_selected, parse_arguments};
+use crate::unit_argument::{UnitArgument, for_list, is_selected};
 
 /// The load, active and sub states of systemd (`systemctl --state=help`).
 const SYSTEMD_STATES: &str = "loaded not-found bad-setting error masked stub merged \
@@ -53,7 +53,7 @@ impl Filter {
         states.iter().for_each(|state| warn_if_unknown(state));
         Ok(Filter {
             namespace: client.namespace().clone(),
-            units: parse_arguments(client.namespace(), &options.units),
+            units: for_list(client, &options.units).await?,
             machine_id,
             states,
             activities,

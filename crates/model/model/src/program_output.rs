@@ -5,23 +5,21 @@
 
 /// Number of lines at the end of the output among which to look for errors.
 const LAST_LINES: usize = 10;
+/// The same number for exceptions. A supervisor, such as gunicorn or npm, logs more after them.
+const EXCEPTION_LINES: usize = 30;
 /// How many errors in a row belong together.
 const MAX_ERRORS: usize = 3;
 /// Words with which programs mark the message about a fatal error, in lower case.
 const ERROR_WORDS: [&str; 9] = [
-    "alert",
-    "crit",
-    "critical",
-    "emerg",
-    "error",
-    "exception",
-    "fatal",
-    "panic",
-    "panicked",
+    "alert", "crit", "critical", "emerg", "error", EXCEPTION, "fatal", "panic", "panicked",
 ];
+/// Introduces a stack trace that ends with its exception.
+const PYTHON_TRACE: &str = "Traceback (most recent call last)";
+/// The word for all exceptions, whatever their class.
+const EXCEPTION: &str = "exception";
 /// The beginnings of lines that introduce a stack trace, a usage or a hint, without their indentation.
 const TRACE_BEGINNINGS: [&str; 14] = [
-    "Traceback (most recent call last)",
+    PYTHON_TRACE,
     "The above exception was",
     "During handling of the above exception",
     "goroutine ",
@@ -45,20 +43,39 @@ struct Line<'a> {
     error_word: Option<&'static str>,
     /// Whether it follows a stack trace without being an error.
     is_after_trace: bool,
+    /// Whether it has a stack trace.
+    is_exception: bool,
 }
 
 /// The lines that explain a failure.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Explanation<'a> {
-    pub(super) lines: Vec<&'a str>,
+pub struct Explanation<'a> {
+    /// The lines, from old to new.
+    pub lines: Vec<&'a str>,
     /// Whether the program has marked one of them as an error.
-    pub(super) is_error: bool,
+    pub is_error: bool,
 }
 
-/// Chooses the last errors with their details, or else the last line. `output` is sorted from old to
-/// new.
-pub(super) fn explain<'a>(output: &[&'a str]) -> Explanation<'a> {
+/// Chooses the last exceptions, the last errors with their details, or else the last line. `output` is
+/// sorted from old to new.
+pub fn explain<'a>(output: &[&'a str]) -> Explanation<'a> {
+    explain_end(&without_traces(output))
+}
+
+/// Returns the cause of the last error of a program that keeps running.
+pub fn last_error<'a>(output: &[&'a str]) -> Option<&'a str> {
     let lines = without_traces(output);
+    let last = lines.iter().rposition(|line| line.error_word.is_some())?;
+    explain_end(&lines[..=last]).lines.first().copied()
+}
+
+fn explain_end<'a>(lines: &[Line<'a>]) -> Explanation<'a> {
+    if let Some(lines) = last_exceptions(lines) {
+        return Explanation {
+            lines,
+            is_error: true,
+        };
+    }
     let lines = &lines[lines.len().saturating_sub(LAST_LINES)..];
     let last_error = lines.iter().rposition(|line| line.error_word.is_some());
     let Some(last_error) = last_error else {
@@ -87,26 +104,48 @@ pub(super) fn explain<'a>(output: &[&'a str]) -> Explanation<'a> {
     }
 }
 
+/// Returns the last exceptions without repetitions, and the last error if that is another line.
+fn last_exceptions<'a>(lines: &[Line<'a>]) -> Option<Vec<&'a str>> {
+    let lines = &lines[lines.len().saturating_sub(EXCEPTION_LINES)..];
+    let mut texts = Vec::new();
+    for line in lines.iter().filter(|line| line.is_exception) {
+        if !texts.contains(&line.text) {
+            texts.push(line.text);
+        }
+    }
+    texts.drain(..texts.len().saturating_sub(MAX_ERRORS));
+    let last_error = lines.iter().rfind(|line| line.error_word.is_some())?;
+    let summary = (!last_error.is_exception).then_some(last_error.text);
+    (!texts.is_empty()).then(|| texts.into_iter().chain(summary).collect())
+}
+
 /// Removes empty lines and stack traces. A trace begins with a known line or an indented frame, and
 /// continues while the lines are indented.
 fn without_traces<'a>(output: &[&'a str]) -> Vec<Line<'a>> {
-    let mut lines = Vec::new();
-    let (mut is_in_trace, mut is_after_trace) = (false, false);
+    let mut lines = Vec::<Line<'_>>::new();
+    let (mut is_in_trace, mut is_after_trace, mut awaits_exception) = (false, false, false);
     for message in output {
         let text = message.trim();
         let is_indented = message.starts_with([' ', '\t']);
         let begins_with = |beginnings: &[&str]| beginnings.iter().any(|it| text.starts_with(it));
+        let follows_message = !is_in_trace && is_indented && text.starts_with("at ");
+        if let Some(message) = lines.last_mut().filter(|_| follows_message) {
+            message.is_exception |= message.error_word.is_some();
+        }
         is_in_trace = begins_with(&TRACE_BEGINNINGS)
             || (is_indented && (is_in_trace || begins_with(&FRAME_BEGINNINGS)));
         if is_in_trace {
             is_after_trace = true;
+            awaits_exception |= text.starts_with(PYTHON_TRACE);
         } else if !text.is_empty() {
-            let error_word = error_word(text);
+            let is_exception = std::mem::take(&mut awaits_exception);
+            let error_word = error_word(text).or(is_exception.then_some(EXCEPTION));
             is_after_trace &= error_word.is_none();
             lines.push(Line {
                 text,
                 error_word,
                 is_after_trace,
+                is_exception,
             });
         }
     }
@@ -122,13 +161,13 @@ fn error_word(text: &str) -> Option<&'static str> {
             .into_iter()
             .find(|error| word.eq_ignore_ascii_case(error));
         let is_class = word.ends_with("Error") || word.ends_with("Exception");
-        known.or(is_class.then_some("exception"))
+        known.or(is_class.then_some(EXCEPTION))
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::explain;
+    use super::{explain, last_error};
 
     fn explanation(output: &str) -> String {
         let lines: Vec<&str> = output.lines().collect();
@@ -215,6 +254,32 @@ mod tests {
             explanation(node),
             "Error: ENOENT: no such file, open 'a.json'"
         );
+    }
+
+    #[test]
+    fn an_exception_outranks_what_its_supervisor_says() {
+        let worker = "[ERROR] Exception in worker process\nTraceback (most recent call last):\n  File \"a.py\", line 3\n\
+            exceptions.ImproperlyConfigured: no key\n[INFO] Worker exiting\n[ERROR] Worker exited with code 3\n";
+        let gunicorn = worker.repeat(4)
+            + "[ERROR] Shutting down: Master\n[ERROR] Reason: Worker failed to boot.";
+        assert_eq!(
+            explanation(&gunicorn),
+            "exceptions.ImproperlyConfigured: no key; [ERROR] Reason: Worker failed to boot."
+        );
+        let npm = "Error: Cannot find module 'pg'\n    at load (node:1:2)\n".to_owned()
+            + &"npm error path /app\n".repeat(12);
+        assert_eq!(
+            explanation(&npm),
+            "Error: Cannot find module 'pg'; npm error path /app"
+        );
+    }
+
+    #[test]
+    fn ordinary_lines_do_not_hide_the_error_of_a_running_program() {
+        let mut output = vec!["ERROR: earlier", "LOG: ready", "FATAL: wrong password"];
+        output.extend(["GET / 200"; 50]);
+        assert_eq!(last_error(&output), Some("FATAL: wrong password"));
+        assert_eq!(last_error(&output[3..]), None);
     }
 
     #[test]

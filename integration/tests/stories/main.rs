@@ -101,6 +101,7 @@ mod unit_syntax;
 mod unit_types;
 mod unmet_needs;
 mod upgrades;
+mod variables;
 mod volume_backups;
 mod volumes;
 mod web_page;

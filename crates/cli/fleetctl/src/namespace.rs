@@ -14,6 +14,11 @@ use unit_directory::Scope;
 pub(crate) struct GivenName(String);
 
 impl GivenName {
+    /// The text on the command line.
+    pub(crate) fn as_typed(&self) -> &str {
+        &self.0
+    }
+
     /// The name in the cluster.
     pub(crate) fn qualified(&self, client: &Client) -> String {
         client.namespace().qualify(&self.0)

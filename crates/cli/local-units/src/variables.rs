@@ -13,6 +13,7 @@ use anyhow::{Context, anyhow, bail};
 use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
+use model::credentials::LITERAL_BRACES;
 use model::deployment::VariableNames;
 use terminal::warnings;
 use unit_directory::{
@@ -214,6 +215,12 @@ fn stands_for_secret(credential: &SourceFile, placeholder: &Placeholder) -> bool
     line.trim() == text.trim() || line.split_once('=').is_some_and(|(name, _)| is_name(name))
 }
 
+/// Whether a credential declares that its placeholders without a value are ordinary text.
+fn has_literal_braces(file: &SourceFile) -> bool {
+    let mut lines = file.content.split(|byte| *byte == b'\n');
+    is_credential(file) && lines.any(|line| line.trim_ascii() == LITERAL_BRACES.as_bytes())
+}
+
 fn is_credential(file: &SourceFile) -> bool {
     matches!(file.kind, FileKind::Credential(_))
 }
@@ -284,12 +291,13 @@ pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<Strin
     let bytes = local_file::read(path, MAX_SOURCE_BYTES);
     let bytes = bytes.with_context(|| format!("cannot read {name}"))?;
     let text = unitfile::decode(&bytes).with_context(|| name.to_string())?;
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let result = variables.set_from_file(&text);
     let warnings = result.map_err(|(line, error)| anyhow!("{name}:{line}: {error}"))?;
     for (line, warning) in warnings {
         warnings::warn(&WarningKind::VariableSyntax.says(format!("{name}:{line}: {warning}")));
     }
-    Ok(text.into_owned())
+    Ok(text)
 }
 
 impl Substitution {
@@ -321,7 +329,9 @@ impl Substitution {
         } else {
             self.used.emptied_parts.extend(found.empty);
         }
-        self.missing.extend(found.missing);
+        if !has_literal_braces(file) {
+            self.missing.extend(found.missing);
+        }
         self.used.note_unset(file, found.unset);
         self.altered.extend(found.altered);
     }
@@ -335,7 +345,8 @@ impl Substitution {
         let suspect = found
             .iter()
             .find(|placeholder| !is_credential(file) || stands_for_secret(file, placeholder));
-        self.missing.extend(suspect.cloned());
+        self.missing
+            .extend(suspect.filter(|_| !has_literal_braces(file)).cloned());
         self.used.literal.extend(found);
     }
 

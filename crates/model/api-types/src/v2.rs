@@ -39,6 +39,7 @@ mod traffic;
 mod undo;
 mod unit;
 mod usage;
+mod variable;
 mod volume;
 mod volume_candidates;
 
@@ -95,6 +96,7 @@ pub use unit::{
     UnitAddress, UnitHealth, UnitStatus, UnitSummary, WatchUnits,
 };
 pub use usage::{UnitUsage, Usage};
+pub use variable::{Variable, VariablesRequest};
 pub use volume::{
     BackupTarget, Volume, VolumeAction, VolumeBackup, VolumeReplica, VolumeReply, VolumeRequest,
     VolumeState, Volumes,

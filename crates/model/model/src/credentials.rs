@@ -16,6 +16,9 @@ use crate::Namespace;
 use crate::limits::CREDENTIAL_NAME;
 use crate::requirements::{CREDENTIAL_VERSION, SECTION};
 
+/// A line of a credential which declares that a `{{name}}` without a value is ordinary text.
+pub const LITERAL_BRACES: &str = "# fleetctl: braces are literal";
+
 /// A credential that a unit file names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsedCredential {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use model::credentials::LITERAL_BRACES;
+
 use crate::runtime::Runtime;
 use crate::{Converter, Place, Problem, read};
 
@@ -17,28 +19,44 @@ pub(crate) fn is_name(text: &str) -> bool {
             .all(|char| char.is_ascii_alphanumeric() || char == '_')
 }
 
-impl Converter<'_> {
-    pub(crate) fn read_dotenv(&mut self) -> Result<(), Problem> {
-        let text = read(self.project, FILE)?.unwrap_or_default() + "\n";
+/// The content of a file in the syntax of `.env`.
+#[derive(Default)]
+pub struct Dotenv {
+    variables: Variables,
+    /// The numbers of the lines that are not assignments.
+    pub invalid_lines: Vec<usize>,
+}
+
+impl Dotenv {
+    /// What an invalid line lacks.
+    pub const EXPECTED: &str = "expected NAME=VALUE, with any quotes around the whole value";
+
+    /// Reads a text with any kind of line ends.
+    pub fn parse(text: &str) -> Dotenv {
+        let text = text.replace("\r\n", "\n").replace('\r', "\n") + "\n";
+        let mut dotenv = Dotenv::default();
         let (mut rest, mut number) = (text.as_str(), 1);
         while let Some((line, mut next)) = rest.split_once('\n') {
             let place = Place::new(FILE, number);
             if !line.trim().is_empty() && !line.trim().starts_with('#') {
-                match self.assignment(rest) {
+                match dotenv.assignment(rest) {
                     Some((name, value, after)) => {
-                        self.variables.insert(name.to_owned(), (place, value));
+                        dotenv.variables.insert(name.to_owned(), (place, value));
                         next = after;
                     }
-                    None => self.report(
-                        place,
-                        "expected NAME=VALUE, with any quotes around the whole value",
-                    ),
+                    None => dotenv.invalid_lines.push(number),
                 }
             }
             number += rest[..rest.len() - next.len()].matches('\n').count();
             rest = next;
         }
-        Ok(())
+        dotenv
+    }
+
+    /// The values by name.
+    pub fn into_values(self) -> BTreeMap<String, String> {
+        let variables = self.variables.into_iter();
+        variables.map(|(name, (_, value))| (name, value)).collect()
     }
 
     /// Returns the name, the value, and the lines after them. A value in quotes may have several lines.
@@ -86,6 +104,17 @@ impl Converter<'_> {
         }
         expanded
     }
+}
+
+impl Converter<'_> {
+    pub(crate) fn read_dotenv(&mut self) -> Result<(), Problem> {
+        let dotenv = Dotenv::parse(&read(self.project, FILE)?.unwrap_or_default());
+        for line in dotenv.invalid_lines {
+            self.report(Place::new(FILE, line), Dotenv::EXPECTED);
+        }
+        self.variables.extend(dotenv.variables);
+        Ok(())
+    }
 
     pub(crate) fn write_environment(&mut self) {
         let path = format!("credentials/{}.env", self.options.name);
@@ -93,6 +122,9 @@ impl Converter<'_> {
             "# The variables of the application. \"fleetctl apply\" rolls a change out.\n"
                 .to_owned();
         self.variables.remove("PORT");
+        if self.variables.values().any(|(_, it)| it.contains("{{")) {
+            text.extend([LITERAL_BRACES, "\n"]);
+        }
         for (name, (place, value)) in std::mem::take(&mut self.variables) {
             let is_local = value.contains("localhost") || value.contains("127.0.0.1");
             let is_on = ["1", "true", "on", "yes"].contains(&value.to_lowercase().as_str());

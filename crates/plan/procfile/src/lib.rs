@@ -32,6 +32,7 @@ use std::fmt;
 
 use model::domain::Domain;
 
+pub use environment::Dotenv;
 use environment::Variables;
 use processes::Process;
 use runtime::Runtime;

@@ -90,6 +90,11 @@ impl KnownCredentials {
         }
     }
 
+    /// The latest version of one credential.
+    pub(crate) fn get(&self, name: &str) -> Option<&Credential> {
+        self.latest.get(name)
+    }
+
     /// The latest version of each credential.
     pub fn present(&self) -> Vec<DeployedCredential> {
         let unchanged = |credential| deployed(credential, CredentialAction::Unchanged);

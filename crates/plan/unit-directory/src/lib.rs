@@ -18,6 +18,8 @@
 //! | `request_files` | the files in a request of the API |
 //! | `plan`, `refusal` | the deployment that a directory becomes, or why it is refused |
 //! | `credentials` | what the deployment does with credentials |
+//! | `environment` | lists and changes the variables in credentials, and guards them against `apply` |
+//! | `similar_name` | typing errors in the names of credentials and variables |
 //! | `passwords` | clients that a new password may lock out |
 //! | `data` | warnings about the data of units |
 //! | `describe` | the deployment as the API returns it, with the reason for each change |
@@ -46,6 +48,7 @@ mod desired;
 mod desired_unit;
 mod diff;
 mod enabling_links;
+mod environment;
 mod error;
 mod instances;
 mod misspelt;
@@ -58,6 +61,7 @@ mod refusal;
 mod request_files;
 mod scale;
 mod separated;
+mod similar_name;
 mod source_file;
 mod undo;
 mod unit_directory;
@@ -72,6 +76,7 @@ pub use desired::{DesiredUnitError, desired_units};
 pub use desired_unit::DesiredUnit;
 pub use diff::{diff, hunks};
 pub use enabling_links::resolve_enabling_links;
+pub use environment::{Environment, VariableEdit, lost_from_credential};
 pub use error::DirectoryError;
 pub use instances::{instance, instance_number};
 pub use namespace::{NamespaceError, Scope};
@@ -81,6 +86,7 @@ pub use quadlets::{
 };
 pub use refusal::Refusal;
 pub use scale::{ScaleError, Scaling, scale};
+pub use similar_name::similar_name;
 pub use source_file::{CREDENTIALS, FileKind, SourceFile, SourcePart, is_optional_credential};
 pub use undo::{ServiceHistory, Undo, UndoError, is_undone_with};
 pub use unit_directory::UnitDirectory;

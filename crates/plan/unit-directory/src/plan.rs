@@ -185,7 +185,7 @@ impl Plan {
     }
 
     /// Plans a request whose unit files name the versions of their credentials.
-    fn new(
+    pub(crate) fn new(
         mut request: Request,
         cluster: &Cluster,
         credentials: &KnownCredentials,

@@ -227,7 +227,7 @@ impl Credentials {
         ))
     }
 
-    async fn read_used(
+    pub(crate) async fn read_used(
         &self,
         credential: &UsedCredential,
     ) -> Result<Option<Vec<u8>>, CredentialError> {

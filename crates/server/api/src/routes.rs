@@ -229,6 +229,10 @@ fn v2() -> Vec<Route> {
         GET "/sets/{name}/diff" Viewer Named => sets::diff as compare_deployments;
         /// records the return to an earlier deployment: `{"to":9}`; its plan
         POST "/sets/{name}/undo" Operator Named => sets::apply::undo as undo_set;
+        /// the names of the variables in the credentials that the set's units read, but no values
+        GET "/sets/{name}/variables" Viewer Named => sets::variables::list as list_variables;
+        /// records a deployment that [sets and removes variables](../guides/variables.md): `{"values":{"PAGE_SIZE":"50"},"remove":["DEBUG"]}`; its plan; 409 during another deployment
+        POST "/sets/{name}/variables" Operator Named => sets::apply::change_variables as change_variables;
         /// lets the latest deployment continue beyond its canaries: `{"deployment":9}` or `{}`; the deployment
         POST "/sets/{name}/promote" Operator Named => sets::promote as promote;
         /// notes that a client has found a directory invalid, so that an undo does not go back instead

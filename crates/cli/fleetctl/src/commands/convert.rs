@@ -1,10 +1,11 @@
 //! `fleetctl convert SOURCE [DIRECTORY]`: writes units for an application that was made for another tool.
 
 mod compose_file;
+mod dotenv;
 mod project;
 pub(crate) mod written;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::ensure;
@@ -65,4 +66,26 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<ExitCode> {
         clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit();
     };
     compose_file::run(source, directory, options.front)
+}
+
+/// Names the files of a project that exist and are left out: broken links, and the named pipes that
+/// secret managers create. Reading a pipe could block forever.
+fn note_unreadable(project: &Path, names: &[&str]) {
+    for name in names {
+        let path = project.join(name);
+        let kind = match path.metadata() {
+            Err(_) if path.is_symlink() => "a link without a target",
+            // `.env` may be a virtual environment of Python
+            Ok(found) if !found.is_file() && !found.is_dir() => "a named pipe or a device",
+            _ => continue,
+        };
+        let remedy = if *name == ".env" {
+            "after the first apply, add its variables with \"fleetctl credential set --set SET\""
+        } else {
+            "replace it with a file, and convert again"
+        };
+        terminal::output::eprint(&format!(
+            "{name}: note: it is {kind}, and is not read; {remedy}"
+        ));
+    }
 }

@@ -1,12 +1,16 @@
 //! `fleetctl credential ...`: sets, lists and deletes the credentials that units read.
 
+mod variables;
+
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use api_types::v2;
+use api_types::warning::WarningKind;
 use clap::{Args, Subcommand};
 use client::Client;
 use local_units::local_file;
@@ -22,7 +26,7 @@ use crate::namespace::GivenName;
 use crate::timestamp;
 use crate::unit_changes::replace_files;
 
-/// Manage the configuration files and secrets that units read
+/// Manage the secrets, variables and configuration files that units read
 #[derive(Debug, Args)]
 #[command(infer_subcommands = true, after_help = HELP)]
 pub(crate) struct Options {
@@ -34,20 +38,34 @@ pub(crate) struct Options {
 /// The commands below `credential`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CredentialCommand {
-    /// Set the value of a credential, and update the units that name it
+    /// Set a credential or variables of a set, and update the units that read them
     #[command(after_help = SET_HELP)]
+    #[command(
+        override_usage = "fleetctl credential set [OPTIONS] <NAME> [FILE]\n       \
+                                fleetctl credential set [OPTIONS] --set <SET> [NAME=VALUE]..."
+    )]
     Set(CredentialSet),
-    /// List the credentials, without their values
+    /// List the credentials or the variables of a set, without their values
     List {
+        /// List the variables of this set
+        #[arg(long, value_name = "SET")]
+        set: Option<GivenName>,
         /// Output format
         #[arg(short = 'o', long, value_enum, default_value = "text")]
         output: OutputFormat,
     },
-    /// Delete credentials that no unit names
+    /// Delete credentials that no unit names, or variables of a set
+    #[command(aliases = ["remove", "unset"])]
     Delete {
-        /// Names of the credentials
+        /// Names of the credentials, or of the variables
         #[arg(required = true, value_name = "NAME")]
         names: Vec<GivenName>,
+        /// The set whose variables are meant.
+        #[command(flatten)]
+        variables: variables::Options,
+        /// How long to wait.
+        #[command(flatten)]
+        blocking: Blocking,
     },
 }
 
@@ -55,9 +73,16 @@ pub(crate) enum CredentialCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CredentialSet {
     /// Name of the credential, as in `LoadCredential=NAME`
-    name: GivenName,
+    #[arg(required_unless_present = "set")]
+    name: Option<GivenName>,
     /// File with the value [default: standard input]
     file: Option<PathBuf>,
+    /// With `--set`, all arguments are assignments.
+    #[arg(hide = true, requires = "set", value_name = "NAME=VALUE")]
+    further: Vec<OsString>,
+    /// The set whose variables are meant.
+    #[command(flatten)]
+    variables: variables::Options,
     /// Accept an empty value in place of an existing one
     #[arg(long)]
     allow_empty: bool,
@@ -70,30 +95,60 @@ const SET_HELP: &str = "\
 Running units that name the credential are restarted one after the other, as with `fleetctl start
 --replace`. If one of them fails, they return to the previous value.
 
+With --set, the arguments are variables of that set. The change is its next deployment, which
+\"fleetctl undo --set\" takes back and a later \"fleetctl apply\" keeps. A single NAME gets its value
+from standard input. Without arguments, standard input has NAME=VALUE lines, as in a .env file.
+
 Examples:
   fleetctl credential set nginx.conf nginx.conf
-  pwgen 32 1 | fleetctl credential set db-password";
+  pwgen 32 1 | fleetctl credential set db-password
+  fleetctl credential set --set shop PAGE_SIZE=50 THEME=dark
+  pwgen 32 1 | fleetctl credential set --set shop SECRET_KEY";
 
 const HELP: &str = "\
 A unit reads a credential with `LoadCredential=NAME` in its `[Service]` section, from the file
 ${CREDENTIALS_DIRECTORY}/NAME, in its unit file as well. Values are encrypted in the cluster's
-records, and no command prints them.
+records, and no command prints them. With --set, the commands work on single variables in the
+credentials that the units of a set read with `EnvironmentFile=%d/NAME`.
 
 Examples:
   fleetctl credential set nginx.conf < nginx.conf
-  fleetctl credential list";
+  fleetctl credential list
+  fleetctl credential set --set shop PAGE_SIZE=50
+  fleetctl credential list --set shop
+  fleetctl credential delete --set shop PAGE_SIZE";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     match &options.command {
-        Some(CredentialCommand::Set(options)) => set(client, options).await,
-        Some(CredentialCommand::Delete { names }) => delete(client, names).await,
-        Some(CredentialCommand::List { output }) => list(client, *output).await,
+        Some(CredentialCommand::Set(options)) => match (&options.variables.set, &options.name) {
+            (Some(set), _) => variables::set(client, set, options).await,
+            (None, name) => set(client, name.as_ref().context("NAME is missing")?, options).await,
+        },
+        Some(CredentialCommand::Delete {
+            names,
+            variables,
+            blocking,
+        }) => match &variables.set {
+            Some(set) => variables::delete(client, set, names, variables, blocking).await,
+            None => delete(client, names).await,
+        },
+        Some(CredentialCommand::List { set, output }) => match set {
+            Some(set) => variables::list(client, set, *output).await,
+            None => list(client, *output).await,
+        },
         None => list(client, OutputFormat::Text).await,
     }
 }
 
-async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCode> {
-    let name = &options.name.qualified(client);
+async fn set(
+    client: &Client,
+    name: &GivenName,
+    options: &CredentialSet,
+) -> anyhow::Result<ExitCode> {
+    if let Some((variable, _)) = name.as_typed().split_once('=') {
+        anyhow::bail!("Unable to set {variable}: add --set with the name of the variable's set");
+    }
+    let name = &name.qualified(client);
     let value = read_value(options)?;
     crate::wait::after_deployments_of_credential(client, name, &options.blocking).await;
     // `cat missing | fleetctl credential set` must not replace a secret
@@ -111,6 +166,7 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
             .iter()
             .for_each(terminal::warnings::warn);
     }
+    warn_if_mistyped(client, name).await;
     let dry_run = false;
     let change = client
         .set_credential(name, &value, dry_run)
@@ -126,6 +182,25 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
     let files = outdated_files(client, name, &change.version).await?;
     let is_complete = replace_files(client, files, &options.blocking).await?;
     Ok(exit_code(is_complete))
+}
+
+/// Warns if no unit uses a credential, while units use one with a similar name.
+async fn warn_if_mistyped(client: &Client, name: &str) {
+    // the next request reports a server that fails
+    let mut used = client.credentials().await.unwrap_or_default();
+    used.retain(|it| !it.units.is_empty() && client.namespace().contains(&it.name));
+    if used.iter().any(|credential| credential.name == name) {
+        return;
+    }
+    let plain = |name| client.namespace().get().map_or(name, |it| it.plain(name));
+    let names = used.iter().map(|credential| plain(&credential.name));
+    if let Some(similar) = unit_directory::similar_name(plain(name), names) {
+        terminal::warnings::warn(&WarningKind::UnusedCredential.says(format!(
+            "no unit uses {name}, and {similar} keeps its value; check the spelling"
+        )));
+    } else if std::io::stderr().is_terminal() {
+        output::eprint(&format!("No unit uses {name} yet"));
+    }
 }
 
 /// Whether `value` is blank, and would replace a different value that is not empty.

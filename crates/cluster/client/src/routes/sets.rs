@@ -2,7 +2,7 @@
 
 use api_types::v2::{self, Deployment, Plan};
 use hyper::Method;
-use model::protocol::{CANARIES, DEPLOYMENTS};
+use model::protocol::{CANARIES, DEPLOYMENTS, VARIABLES};
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request, Watch};
@@ -38,6 +38,18 @@ impl Client {
     /// Records the return of a set to an earlier deployment.
     pub fn undo_set(&self, set: &str, request: &v2::UndoRequest) -> Request<Plan> {
         self.set(Method::POST, set, "/undo").json(request).slow()
+    }
+
+    /// Lists the variables in the credentials that the units of a set read, without their values.
+    pub fn variables(&self, set: &str) -> Request<Vec<v2::Variable>> {
+        self.set(Method::GET, set, "/variables").since(VARIABLES)
+    }
+
+    /// Records a deployment that sets and removes variables of a set. The status is 409 while
+    /// another deployment of the set is in progress.
+    pub fn change_variables(&self, set: &str, request: &v2::VariablesRequest) -> Request<Plan> {
+        let post = self.set(Method::POST, set, "/variables").since(VARIABLES);
+        post.json(request).slow()
     }
 
     /// Lets a deployment continue beyond its canaries; by default the latest one.

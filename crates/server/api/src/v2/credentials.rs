@@ -19,6 +19,7 @@ use model::credentials::{UsedCredential, is_credential_name, used_credentials};
 use model::limits::{check_credential, check_credentials};
 use model::volume::{BACKUP_KEY, BACKUP_TARGET};
 use records::RecordKind;
+use unit_directory::lost_from_credential;
 
 use super::units::parse_set;
 use crate::Api;
@@ -69,10 +70,16 @@ pub(crate) async fn put(
     let value = read_body(body).await?;
     let set = query.first(param::Set).unwrap_or_default();
     reach.check_all([set])?;
+    let dry_run = query.is_on(param::DryRun);
+    let lost = api.lost_variables(&name, &value).await?;
+    let findings = Vec::from_iter(lost.clone().map(Finding::from));
+    let strict = judge.clone().for_dry_run(dry_run);
+    strict.verdict(Change::default(), findings).await?;
     let values = [(name, value.to_vec())];
-    let changes = api.put_credentials(&values, set, query.is_on(param::DryRun), &author, &judge);
-    let change = changes.await?.into_iter().next();
-    Ok(Json::of(&change.unwrap_or_default()))
+    let changes = api.put_credentials(&values, set, dry_run, &author, &judge);
+    let mut change = changes.await?.into_iter().next().unwrap_or_default();
+    change.warnings.extend(lost);
+    Ok(Json::of(&change))
 }
 
 /// `PUT /fleet/v2/credentials` stores several values.
@@ -241,6 +248,22 @@ impl Api {
         let changes = credentials.set(new).await.map_err(failed)?;
         self.delete_unkept_credentials().await?;
         Ok(with_warnings(changes))
+    }
+
+    /// Warns if units read variables from a credential, and its new value lacks some.
+    async fn lost_variables(&self, name: &str, new: &[u8]) -> Result<Option<Warning>, ApiError> {
+        let latest = UsedCredential {
+            name: name.to_owned(),
+            version: None,
+        };
+        // a value that cannot be read may still be replaced
+        let old = self.credentials()?.read_used(&latest).await.ok().flatten();
+        let Some(old) = old.filter(|old| old.contains(&b'=') && old != new) else {
+            return Ok(None);
+        };
+        let kinds = [RecordKind::Units, RecordKind::Files];
+        let (cluster, new) = (self.current_records(&kinds).await?, new.to_vec());
+        worker::decode(move || lost_from_credential(&cluster, &latest.name, &old, &new)).await
     }
 
     /// Refuses to change the credentials that the backups of volumes depend on.

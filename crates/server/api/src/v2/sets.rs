@@ -7,9 +7,11 @@
 //! |---|---|
 //! | `apply` | the requests that plan and record a deployment |
 //! | `follow` | the progress of a deployment as a stream |
+//! | `variables` | the names of the variables, and the values that plans read |
 
 pub(crate) mod apply;
 mod follow;
+pub(crate) mod variables;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

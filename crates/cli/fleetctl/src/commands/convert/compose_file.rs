@@ -28,6 +28,7 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
         path: file.with_file_name("."),
         uses_front,
     };
+    super::note_unreadable(&project.path, &[".env"]);
     let conversion = compose::convert(&text, &name, &project)
         .map_err(|problem| anyhow!("{source}:{problem}"))?;
 
@@ -81,7 +82,9 @@ fn check_destination(directory: &Path) -> anyhow::Result<String> {
 }
 
 fn read_text(path: &Path) -> io::Result<String> {
-    String::from_utf8(local_file::read(path, MAX_SOURCE_BYTES)?).map_err(io::Error::other)
+    let bytes = local_file::read(path, MAX_SOURCE_BYTES)?;
+    let text = unitfile::decode(&bytes).map_err(io::Error::other)?;
+    Ok(text.into_owned())
 }
 
 /// The directory of the Compose file.

@@ -16,6 +16,15 @@ use uuid::Uuid;
 
 use super::written::Written;
 
+/// The files of a project that a conversion reads.
+const SOURCES: [&str; 5] = [
+    ".env",
+    "app.json",
+    "Containerfile",
+    "Dockerfile",
+    "Procfile",
+];
+
 /// What an application needs beside its processes.
 #[derive(Debug, Default, PartialEq, Args)]
 #[group(skip)]
@@ -85,6 +94,7 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
             .or(options.postgres_ha.then_some(Postgres::Patroni)),
         has_redis: options.redis,
     };
+    super::note_unreadable(&project, &SOURCES);
     let conversion =
         procfile::convert(&Directory(project), settings).map_err(|problem| anyhow!("{problem}"))?;
     written.record_options(options.arguments())?;

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use terminal::{output, warnings};
 use unit_directory::CREDENTIALS;
 
-const RECORD: &str = ".converted";
+use super::dotenv::ProjectEnv;
+
+pub(super) const RECORD: &str = ".converted";
 const SOURCES: [&str; 2] = ["Procfile", "app.json"];
 
 /// The content of the file `.converted`, which goes into git with the units.
@@ -30,6 +32,9 @@ pub(super) struct Written {
 /// Warns if the units in a directory were converted from files that have changed since.
 pub(crate) fn warn_if_outdated(directory: &Path) {
     let sources = Written::open(directory).unwrap_or_default().sources;
+    if let Some(project) = sources.keys().next().and_then(|path| path.parent()) {
+        ProjectEnv::new(directory, project).warn_if_changed();
+    }
     for (path, converted) in sources {
         if digest_of(&directory.join(&path)).is_some_and(|present| Some(present) != converted) {
             warnings::warn(&WarningKind::OutdatedConversion.says(format!(
@@ -92,6 +97,10 @@ impl Written {
         project: &Path,
         files: &BTreeMap<String, String>,
     ) -> Result<()> {
+        let env = ProjectEnv::new(&self.directory, project);
+        if !self.sources.is_empty() {
+            env.note_changes();
+        }
         for (name, text) in files {
             let path = self.directory.join(name);
             self.write(name, text)
@@ -111,6 +120,7 @@ impl Written {
         self.sources = sources
             .map(|path| (path.clone(), digest_of(&self.directory.join(path))))
             .into();
+        env.record()?;
         self.save()
     }
 

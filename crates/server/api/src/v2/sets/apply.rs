@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use admission::{Change, Edit};
-use api_types::v2::{self, ApplyRequest, Role, UndoRequest};
+use api_types::v2::{self, ApplyRequest, Role, UndoRequest, VariablesRequest};
+use api_types::warning::Finding;
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -16,9 +17,10 @@ use model::protocol::{CANARIES, DEPLOYMENTS};
 use model::requirements::{ADDRESS, SECTION, required_releases};
 use model::{Cluster, DesiredState};
 use records::CredentialValue;
-use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
+use unit_directory::{Environment, KnownCredentials, Plan, Refusal, UnitDirectory};
 use unitfile::UnitFile;
 
+use super::variables;
 use crate::author::Author;
 use crate::error::ApiError;
 use crate::judge::Judge;
@@ -38,6 +40,7 @@ const MAX_ATTEMPTS: usize = 5;
 enum Source {
     Directory(Arc<ApplyRequest>),
     Earlier(UndoRequest),
+    Variables(VariablesRequest),
 }
 
 /// A request for the next deployment of a set.
@@ -116,13 +119,27 @@ pub(crate) async fn undo(
         caller,
         judge.for_dry_run(dry_run),
     )?;
-    let described = if dry_run {
-        let cluster = api.deployment_records().await?;
-        submission.plan(&api, cluster).await?.described
-    } else {
-        submission.record(&api).await?
-    };
-    Ok(Json::of(&described))
+    submission.answer(&api, dry_run).await
+}
+
+/// `POST /fleet/v2/sets/NAME/variables`
+pub(crate) async fn change_variables(
+    State(api): State<Arc<Api>>,
+    judge: Judge,
+    Path(set): Path<String>,
+    Extension(caller): Extension<Caller>,
+    body: JsonBody<VariablesRequest>,
+) -> Result<Json<v2::Plan>, ApiError> {
+    if matches!(caller, Caller::Unencrypted) {
+        return Err(ApiError::denied(&Denied::Unencrypted));
+    }
+    let request = body.read().await?;
+    if request.values.is_empty() && request.remove.is_empty() {
+        return Err(ApiError::bad_request("the request names no variable"));
+    }
+    let (dry_run, source) = (request.dry_run, Source::Variables(request));
+    let submission = Submission::new(&set, source, caller, judge.for_dry_run(dry_run))?;
+    submission.answer(&api, dry_run).await
 }
 
 /// `POST /fleet/v2/sets/NAME/refusal`
@@ -157,7 +174,7 @@ impl Submission {
     fn new(set: &str, source: Source, caller: Caller, judge: Judge) -> Result<Self, ApiError> {
         let namespace = match &source {
             Source::Directory(request) => request.namespace.as_ref(),
-            Source::Earlier(_) => None,
+            Source::Earlier(_) | Source::Variables(_) => None,
         };
         let set = namespace.map_or_else(|| set.to_owned(), |namespace| namespace.qualify(set));
         let reach = Reach::of(&caller);
@@ -179,6 +196,17 @@ impl Submission {
             caller,
             judge,
         })
+    }
+
+    /// Returns the plan of the request. Records its deployment, unless this is a dry run.
+    async fn answer(&self, api: &Api, is_dry_run: bool) -> Result<Json<v2::Plan>, ApiError> {
+        let described = if is_dry_run {
+            let cluster = api.deployment_records().await?;
+            self.plan(api, cluster).await?.described
+        } else {
+            self.record(api).await?
+        };
+        Ok(Json::of(&described))
     }
 
     /// Plans the request and records its deployment.
@@ -230,6 +258,9 @@ impl Submission {
                 let plan = self.plan_undo(api, undo, origin, records, credentials);
                 (plan.await?, Vec::new())
             }
+            Source::Variables(request) => {
+                variables::plan(api, &self.set, request, origin, records, credentials).await?
+            }
         };
         self.check_namespaces(&plan)?;
         check_addresses_and_options(api, &self.set, &plan, &cluster)?;
@@ -267,12 +298,26 @@ impl Submission {
             }
         };
         let mut directory = worker::decode(read).await??;
+        let mut environment = Environment::new(&cluster, &set, &credentials);
+        self.read_values(api, &mut environment).await?;
+        let mut warnings = environment.keep_overrides(&mut directory, &request, &cluster)?;
+        self.read_values(api, &mut environment).await?;
         let values = self
             .compare_credentials(api, &directory, &mut credentials)
             .await?;
         let plan = worker::decode(move || {
             let directory = &mut directory;
-            Plan::apply(&set, directory, &request, origin, &cluster, &credentials)
+            let copy = (&*origin.author, request.directory.as_str());
+            warnings.extend(environment.stale_values(directory, copy, &cluster));
+            let mut plan = Plan::apply(&set, directory, &request, origin, &cluster, &credentials)?;
+            // a viewer's values are not compared, so they may have the versions of other values
+            if credentials.versions.is_some() {
+                environment.add_values_of(directory);
+            }
+            warnings.extend(environment.lost_variables(&plan.deployment));
+            plan.findings
+                .extend(warnings.into_iter().map(Finding::from));
+            Ok::<_, Refusal>(plan)
         });
         Ok((plan.await??, values))
     }
@@ -298,7 +343,16 @@ impl Submission {
             request = request.with_data(&cluster)?;
         }
         check_values_exist(api, &request).await?;
-        let plan = move || Plan::undo(request, keep_credentials, &cluster, &credentials);
+        let mut environment = Environment::new(&cluster, &self.set, &credentials);
+        environment.want_values_of(&request);
+        self.read_values(api, &mut environment).await?;
+        let plan = move || {
+            environment.return_adopted(&mut request);
+            let mut plan = Plan::undo(request, keep_credentials, &cluster, &credentials)?;
+            let lost = environment.lost_variables(&plan.deployment);
+            plan.findings.extend(lost.into_iter().map(Finding::from));
+            Ok::<_, Refusal>(plan)
+        };
         Ok(worker::decode(plan).await??)
     }
 
@@ -314,8 +368,12 @@ impl Submission {
 
     fn change_to_judge(&self, plan: &Plan) -> Change {
         let plan = &plan.deployment;
-        let allow_shared =
-            matches!(&self.source, Source::Directory(request) if request.allow_shared);
+        let allow_shared = match &self.source {
+            Source::Directory(request) => request.allow_shared,
+            Source::Earlier(_) => false,
+            // the units share nothing that was not admitted before
+            Source::Variables(_) => true,
+        };
         let mut change = Change::of_deployment(
             &plan.content,
             |hash| plan.files.get(hash).cloned(),
@@ -341,16 +399,33 @@ impl Submission {
         if directory.credentials.is_empty() {
             return Ok(Vec::new());
         }
-        match self.caller {
-            Caller::Local | Caller::Machine(_) => {}
-            Caller::User { role, .. } if role >= Role::Operator => {}
-            Caller::User { .. } | Caller::Anonymous => return Ok(Vec::new()),
-            Caller::Unencrypted => return Err(ApiError::denied(&Denied::Unencrypted)),
+        if matches!(self.caller, Caller::Unencrypted) {
+            return Err(ApiError::denied(&Denied::Unencrypted));
+        }
+        if !self.may_compare_values() {
+            return Ok(Vec::new());
         }
         let values: Vec<(String, Vec<u8>)> = directory.credentials.clone().into_iter().collect();
         let (versions, values) = api.credentials()?.prepare(&values).await.map_err(failed)?;
         known.versions = Some(versions);
         Ok(values)
+    }
+
+    /// Gives `environment` the values that it wants. Does nothing for a viewer, whose plan must not
+    /// depend on a value.
+    async fn read_values(&self, api: &Api, environment: &mut Environment) -> Result<(), ApiError> {
+        if self.may_compare_values() {
+            variables::read_values(api, environment).await?;
+        }
+        Ok(())
+    }
+
+    fn may_compare_values(&self) -> bool {
+        match self.caller {
+            Caller::Local | Caller::Machine(_) => true,
+            Caller::User { role, .. } => role >= Role::Operator,
+            Caller::Anonymous | Caller::Unencrypted => false,
+        }
     }
 }
 

@@ -8,9 +8,11 @@ use integration::{Backing, Cluster, Lab};
 use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{SLEEP, cluster, copy_unit_files, fleet, guide};
 
+/// Boots a cluster that is strict, like that of the README.
 fn boot(name: &str) -> Result<Cluster> {
     let cluster = cluster(name, 3, Backing::EmbeddedStore)?;
     cluster.wait_for_votes()?;
+    cluster.fleetctl("cluster strict enable")?;
     Ok(cluster)
 }
 

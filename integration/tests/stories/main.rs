@@ -88,6 +88,7 @@ mod status;
 mod store_access;
 mod store_clients;
 mod store_outages;
+mod strict_cluster;
 mod support;
 mod system_faults;
 mod systemd;

@@ -60,7 +60,7 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
     std::fs::write(laptop.home().join("web.service"), SLEEP)?;
     let expect = |line: &str, code: i32, text: &str| expect_on(&laptop, line, code, text);
 
-    let create = "fleetctl cluster create --closed --front m1 m2";
+    let create = "fleetctl cluster create --closed --front --strict-data m1 m2";
     expect(create, 1, "m1: logging in failed")?;
     lab.machines().iter().try_for_each(allow_sudo)?;
     expect(

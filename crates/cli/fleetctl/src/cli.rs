@@ -3,6 +3,7 @@
 mod environment;
 mod groups;
 mod legacy_syntax;
+mod overview;
 #[cfg(test)]
 mod releases;
 pub(crate) mod usage_error;
@@ -18,9 +19,17 @@ use terminal::output;
 use crate::args::{GlobalOptions, SshOptions, help};
 use crate::commands::{self, Command};
 use environment::with_environment;
+pub(crate) use overview::fit_help;
 
 /// The most columns that help takes.
 const HELP_WIDTH: usize = 100;
+
+/// The first line of the help.
+const ABOUT: &str = concat!(
+    "Runs systemd units on a cluster of machines (version ",
+    env!("CARGO_PKG_VERSION"),
+    ")"
+);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -38,7 +47,7 @@ Commands can be abbreviated if they remain unique: `fleetctl list-m`.";
 #[derive(Debug, Parser)]
 #[command(
     name = "fleetctl",
-    about = concat!("Runs systemd units on a cluster of machines (version ", env!("CARGO_PKG_VERSION"), ")"),
+    about = ABOUT,
     after_help = EXAMPLES,
     infer_subcommands = true,
     args_override_self = true,
@@ -102,7 +111,7 @@ impl Cli {
             _ if self.global.version => Ok(commands::version::run()),
             Some(command) => commands::run(command, &self.global, Cli::plain_definition).await,
             None => {
-                output::print(&Cli::definition().render_long_help().to_string());
+                output::print(&fit_help(Cli::definition().render_long_help().to_string()));
                 Ok(ExitCode::SUCCESS)
             }
         }

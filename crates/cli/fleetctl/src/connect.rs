@@ -98,8 +98,8 @@ pub(crate) fn new_client(
         connector,
         namespace: global.namespace.clone().unwrap_or_default(),
         user_agent: concat!("fleetctl/", env!("CARGO_PKG_VERSION")),
-        strict: global.strict.then(|| Strict {
-            allowed: global.allow.iter().copied().collect(),
+        strict: Some(Strict {
+            policy: warnings::policy().clone(),
             is_refused: warnings::is_refused,
         }),
         on_warnings: warnings::warn_of_response,

@@ -37,6 +37,7 @@ const WOULD_CHANGE: u8 = 2;
 /// If a request fails.
 pub(crate) async fn report_dry_run(client: &Client, plan: &Plan) -> anyhow::Result<ExitCode> {
     print_plan(client, plan).await?;
+    warnings::apply_cluster_policy(client).await;
     let deployment = &plan.deployment;
     for name in credentials(deployment, CredentialAction::Set) {
         output::print(&format!("Credential {name} would be set"));

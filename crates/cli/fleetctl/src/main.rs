@@ -62,7 +62,7 @@ fn main() -> ExitCode {
             ExitCode::from(USAGE_ERROR)
         }
         Err(help) => {
-            output::print(&help.to_string());
+            output::print(&cli::fit_help(help.to_string()));
             ExitCode::SUCCESS
         }
     }

@@ -26,6 +26,7 @@ pub(crate) async fn warn(client: &Client, changes: &Proposal) -> anyhow::Result<
         }
         Err(_) => {}
     }
+    warnings::apply_cluster_policy(client).await;
     Ok(())
 }
 

@@ -93,20 +93,7 @@ impl<'a> Submission<'a> {
 
     /// Returns the plan that was begun, with the latest state that the cluster has reported.
     pub(crate) async fn into_outcome(self) -> Option<Plan> {
-        let mut plan = self.begun.into_inner()?;
-        let planned = &mut plan.deployment;
-        // a plan that was applied piecemeal has no number
-        let is_recorded = planned.number > 0;
-        if is_recorded
-            && !planned.has_ended()
-            && let Ok(mut latest) = self.client.deployment(&planned.set, planned.number).await
-        {
-            let changed = BTreeSet::from_iter(planned.units.iter().map(|unit| &unit.name));
-            latest.units.retain(|unit| changed.contains(&unit.name));
-            latest.unchanged = planned.unchanged;
-            *planned = latest;
-        }
-        Some(plan)
+        Some(with_latest_state(self.client, self.begun.into_inner()?).await)
     }
 
     /// Handles the `error` of a deployment request. If the request is unsupported or too large,
@@ -136,6 +123,23 @@ impl<'a> Submission<'a> {
             error => Err(error).context(FAILED),
         }
     }
+}
+
+/// Returns a plan that was begun, with the latest state that the cluster reports.
+pub(crate) async fn with_latest_state(client: &Client, mut plan: Plan) -> Plan {
+    let planned = &mut plan.deployment;
+    // a plan that was applied piecemeal has no number
+    let is_recorded = planned.number > 0;
+    if is_recorded
+        && !planned.has_ended()
+        && let Ok(mut latest) = client.deployment(&planned.set, planned.number).await
+    {
+        let changed = BTreeSet::from_iter(planned.units.iter().map(|unit| &unit.name));
+        latest.units.retain(|unit| changed.contains(&unit.name));
+        latest.unchanged = planned.unchanged;
+        *planned = latest;
+    }
+    plan
 }
 
 /// Starts units again that systemd has skipped. That is no change of the set, and prints nothing while

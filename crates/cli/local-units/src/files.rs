@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
 //! | `excludes` | the files that `.fleetignore` keeps off the cluster |
+//! | `own_files` | Flotilla's own keys and backups, which are never shipped |
 //! | `warnings` | secrets among the files, and scripts that cannot run |
 //! | `mounts` | services whose mounts their machine would not see |
 //! | `summary` | reads the files: their digests, and what `check` wants to know |
@@ -21,6 +22,7 @@ mod download;
 
 mod excludes;
 mod mounts;
+mod own_files;
 mod python;
 mod scan;
 mod summary;
@@ -51,6 +53,7 @@ pub(crate) use directory::{UnitFiles, is_added_drop_in, is_drop_in_directory};
 pub use download::download;
 pub(crate) use download::read_manifest;
 pub(crate) use excludes::Excludes;
+pub(crate) use own_files::{OTHERS_MAY_READ, OwnFile};
 use scan::Selection;
 pub(crate) use summary::FileType;
 use summary::Summaries;
@@ -68,6 +71,8 @@ pub struct LocalTree {
     pub(crate) types: BTreeMap<String, FileType>,
     /// The paths of the files that only their owner may read on this computer.
     private: Vec<String>,
+    /// The keys and backups that were found among the files, by their paths on this computer.
+    left_out: BTreeMap<PathBuf, OwnFile>,
     /// Where each content is.
     sources: HashMap<Digest, PathBuf>,
     /// Keeps the temporary files among `sources` from being deleted.
@@ -82,6 +87,7 @@ impl LocalTree {
             manifest,
             types: BTreeMap::new(),
             private: Vec::new(),
+            left_out: BTreeMap::new(),
             sources,
             _copies: Vec::new(),
         }
@@ -199,6 +205,7 @@ impl LocalTrees {
         }
         check_named_paths(unit, &paths)?;
         let tree = self.read(directory, &file)?;
+        tree.warn_of_secrets(&unit.template().unwrap_or_else(|| unit.clone()), &[]);
         Ok(with_files_version(&file, tree.digest))
     }
 
@@ -211,6 +218,7 @@ impl LocalTrees {
         client: &Client,
         units: impl IntoIterator<Item = &'a UnitFile>,
     ) -> anyhow::Result<()> {
+        terminal::warnings::apply_cluster_policy(client).await;
         let mut needed: BTreeSet<Digest> = units.into_iter().flat_map(manifests).collect();
         let trees = self
             .trees

@@ -1,4 +1,4 @@
-//! Prints warnings, and remembers those that refuse the command (`--strict`).
+//! Prints warnings, and remembers those that refuse the command (`--strict`, or a strict cluster).
 //!
 //! A command only has to [`warn`] before its first change: after a refusal, the client sends no
 //! request that changes something.
@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use api_types::warning::{Warning, WarningKind, WarningPolicy, names};
-use client::{ClientError, HttpError};
+use api_types::warning::{Refusal, Warning, WarningKind, WarningPolicy, names};
+use client::{Client, ClientError, HttpError};
 
 use crate::output;
 
@@ -67,6 +67,21 @@ pub fn remark(warning: &Warning) -> String {
     }
 }
 
+/// Lets the warnings so far refuse the command, if they are about data and the cluster is strict.
+///
+/// The server does the same for each request, but it does not see the user's files, a dry run, or
+/// the later requests of a command. A server that does not answer counts as not strict: the
+/// command's next request reports that failure.
+pub async fn apply_cluster_policy(client: &Client) {
+    let refusal = policy().refusal_by_strict_cluster(&*printed());
+    if let Some(Refusal::StrictCluster(_, kinds)) = refusal
+        && !policy().strict
+        && client.strictness().await.is_ok_and(|it| it.strict)
+    {
+        refusing().extend(kinds);
+    }
+}
+
 /// Whether a warning has refused the command.
 pub fn is_refused() -> bool {
     !refusing().is_empty()
@@ -90,8 +105,13 @@ pub fn check(expected: &[Warning]) -> Result<(), ClientError> {
 
 /// The last line of a refused command.
 pub fn remedy() -> String {
+    let cause = if policy().strict {
+        "of --strict"
+    } else {
+        "the cluster is strict"
+    };
     format!(
-        "Failed because of --strict; to accept these warnings, add --allow {}",
+        "Failed because {cause}; to accept these warnings, add --allow {}",
         names(&refusing())
     )
 }

@@ -7,10 +7,11 @@ use age::armor::ArmoredReader;
 use age::stream::StreamWriter;
 use age::{Decryptor, Encryptor};
 
+use crate::recognition::Label;
 use crate::{Identity, Recipient};
 
 /// How a file of age begins.
-const BINARY: &[u8] = b"age-encryption.org/";
+pub(crate) const BINARY: &[u8] = b"age-encryption.org/";
 /// How a file of `age --armor` begins.
 const ARMORED: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 
@@ -33,7 +34,8 @@ impl<W: Write> Output<W> {
         }
         let keys = recipients
             .iter()
-            .map(|recipient| &recipient.0 as &dyn age::Recipient);
+            .map(|recipient| &recipient.0 as &dyn age::Recipient)
+            .chain([&Label as &dyn age::Recipient]);
         let encryptor = Encryptor::with_recipients(keys).map_err(io::Error::other)?;
         encryptor.wrap_output(file).map(Output::Encrypted)
     }

@@ -26,9 +26,9 @@ use model::content::{Content, Digest, Hasher, MAX_PART, Part};
 use crate::Identity;
 use crate::encryption::{Input, plaintext};
 
-const HEADER: &[u8] = b"fleet backup 2\n";
+pub(crate) const HEADER: &[u8] = b"fleet backup 2\n";
 /// How the file of the store begins: it is a database of redb.
-const STORE_HEADER: &[u8] = b"redb";
+pub(crate) const STORE_HEADER: &[u8] = b"redb";
 const END: &str = "end\n";
 const DAMAGED: &str = "the backup is damaged or incomplete";
 

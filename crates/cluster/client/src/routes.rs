@@ -9,6 +9,7 @@ mod operations;
 mod page;
 mod put_units;
 mod sets;
+mod strict;
 mod units;
 mod v1;
 

@@ -1,8 +1,6 @@
-//! Keeps a client from changing anything after a warning (`--strict`).
+//! Keeps a client from changing anything after a warning (`--strict`, or a strict cluster).
 
-use std::collections::BTreeSet;
-
-use api_types::warning::{ALLOW_HEADER, STRICT_HEADER, WarningKind, names};
+use api_types::warning::{ALLOW_HEADER, STRICT_HEADER, WarningPolicy, names};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Method};
 
@@ -21,8 +19,8 @@ const HARMLESS: [&str; 8] = [
 
 /// How a client treats warnings as refusals.
 pub struct Strict {
-    /// The warnings for which the server refuses no request.
-    pub allowed: BTreeSet<WarningKind>,
+    /// What the server is to do about warnings.
+    pub policy: WarningPolicy,
     /// Whether the caller has had a warning that refuses all changes.
     pub is_refused: fn() -> bool,
 }
@@ -36,8 +34,12 @@ impl Strict {
     }
 
     pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
-        headers.insert(STRICT_HEADER, HeaderValue::from(1));
-        if let Ok(allowed) = HeaderValue::try_from(names(&self.allowed)) {
+        if self.policy.strict {
+            headers.insert(STRICT_HEADER, HeaderValue::from(1));
+        }
+        if !self.policy.allowed.is_empty()
+            && let Ok(allowed) = HeaderValue::try_from(names(&self.policy.allowed))
+        {
             headers.insert(ALLOW_HEADER, allowed);
         }
     }

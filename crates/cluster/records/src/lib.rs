@@ -61,6 +61,7 @@ mod runs;
 mod schedule;
 mod snapshot;
 mod store_condition;
+mod strict;
 mod superseded;
 mod tables;
 mod transfer;

@@ -88,6 +88,22 @@ impl From<String> for Warning {
     }
 }
 
+/// Whether the cluster refuses the requests that get a warning about lost or exposed data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Strictness {
+    /// If true, such a request must name its warnings in the header `Fleet-Allow`.
+    pub strict: bool,
+}
+
+/// The warning for a user who removes their own login.
+pub fn lost_login(user: &str) -> Warning {
+    WarningKind::LostLogin.says(format!(
+        "you are logged in as {user}, and lose your access; only another admin, or root on a \
+         machine of the cluster, can add {user} again"
+    ))
+}
+
 /// The names of warnings as `--allow` and [`ALLOW_HEADER`] take them.
 pub fn names(kinds: &BTreeSet<WarningKind>) -> String {
     Vec::from_iter(kinds.iter().map(|it| it.name())).join(",")
@@ -113,9 +129,11 @@ mod tests {
 
     #[test]
     fn the_reference_lists_every_warning() {
-        let rows = WarningKind::ALL
-            .iter()
-            .map(|it| format!("| `{}` | {} |\n", it.name(), it.help()));
+        let rows = WarningKind::ALL.iter().map(|it| {
+            let is_refused = WarningKind::OF_DATA.contains(it);
+            let strict = if is_refused { " refused " } else { " " };
+            format!("| `{}` | {} |{strict}|\n", it.name(), it.help())
+        });
         testkit::scenario::check_table("reference/warnings.md", "Names", &String::from_iter(rows));
     }
 }

@@ -1,5 +1,6 @@
 //! A request, in one form for all routes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::deployment::Content;
@@ -95,6 +96,15 @@ impl Change {
             source: Source::Deployment { allow_shared },
             ..Change::of(edits)
         }
+    }
+
+    /// The names of the units that it destroys.
+    pub(crate) fn destroyed(&self) -> BTreeSet<&str> {
+        let units = self.edits.iter().filter_map(|edit| match edit {
+            Edit::Destroy(unit) => Some(unit.as_str()),
+            _ => None,
+        });
+        units.collect()
     }
 
     /// Returns the records as they would be before the scheduler has reacted.

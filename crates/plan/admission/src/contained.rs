@@ -21,12 +21,25 @@ pub fn is_contained(cluster: &Cluster, change: &Change) -> bool {
         .edits
         .iter()
         .all(|edit| is_plain(cluster, edit) && edit.unit().is_none_or(is_untied))
+        && !destroys_dependency(cluster, change)
+}
+
+/// Whether a unit would stop with one that the change destroys.
+fn destroys_dependency(cluster: &Cluster, change: &Change) -> bool {
+    let destroyed = change.destroyed();
+    let mut needed = cluster
+        .units
+        .values()
+        .filter(|unit| !destroyed.contains(unit.name.as_str()))
+        .flat_map(|unit| unit.requirements.iter().flat_map(|it| &it.stops_with));
+    !destroyed.is_empty() && needed.any(|unit| destroyed.contains(unit.as_str()))
 }
 
 /// Whether an edit is harmless, provided that its unit is in no namespace and has no followers.
 fn is_plain(cluster: &Cluster, edit: &Edit) -> bool {
     match edit {
-        Edit::Destroy(_) | Edit::Interrupt(_) | Edit::SetState(_, DesiredState::Inactive) => true,
+        Edit::Destroy(unit) => options(cluster, unit).is_none_or(|it| it.domains.is_empty()),
+        Edit::Interrupt(_) | Edit::SetState(_, DesiredState::Inactive) => true,
         Edit::SetState(unit, _) if cluster.targets.contains_key(unit) => true,
         Edit::SetState(unit, _) => options(cluster, unit).is_some_and(is_free_to_place),
         Edit::Store(unit, file, _) => {

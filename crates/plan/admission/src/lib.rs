@@ -12,6 +12,7 @@
 //! | `data` | guards: data that stays behind, is at risk, or lacks room |
 //! | `closed_volumes` | guard: processes outside of a volume's units that write to it |
 //! | `neighbors` | guards: units that the request does not name, and their volumes, names and ports |
+//! | `removals` | guards: domains and dependencies that the request takes away |
 //! | `replacements` | guard: a circle of `Replaces=` |
 //! | `contained` | the everyday changes that cannot have findings, and need no copy of the records |
 //!
@@ -28,6 +29,7 @@ mod dependencies;
 mod disruption;
 mod effects;
 mod neighbors;
+mod removals;
 mod replacements;
 #[cfg(test)]
 mod tests;
@@ -42,7 +44,7 @@ pub use closed_volumes::ClosedVolume;
 pub use contained::is_contained;
 use effects::Effects;
 
-const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 13] = [
+const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 15] = [
     data::local_data_left_behind,
     data::sticky_units_moved,
     data::only_copies_on_drained_machines,
@@ -55,6 +57,8 @@ const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 13] = [
     neighbors::excluded_units,
     neighbors::claimed_volumes,
     neighbors::touched_volumes,
+    removals::lost_domains,
+    removals::lost_dependencies,
     replacements::circles,
 ];
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `settle` | the leader places the units; their machines run them, and list their directories |
 //! | `writers: EDIT, EDIT` | prints what the edits say about a log and a database that another service has open |
-//! | `CALLER: EDIT, EDIT` | prints the verdict for `plain`, `strict`, or a user limited to `staging` |
+//! | `CALLER: EDIT, EDIT` | prints the verdict for `plain`, `strict`, a user limited to `staging`, or a plain caller of a `strict-cluster` |
 
 #![allow(clippy::unwrap_used)]
 
@@ -66,6 +66,12 @@ fn verdict(test: &TestCluster, caller: &str, edits: &str) -> String {
         &judge(&test.cluster, &change, &test.context).findings,
         &reaches,
     );
+    let verdict = verdict.and_then(|warnings| {
+        let refusal = policy.refusal_by_strict_cluster(&warnings);
+        refusal
+            .filter(|_| caller == "strict-cluster")
+            .map_or(Ok(warnings), Err)
+    });
     if is_contained(&test.cluster, &change) {
         assert_eq!(verdict, Ok(Vec::new()), "{edits} counts as contained");
         return "done, without a plan\n".to_owned();

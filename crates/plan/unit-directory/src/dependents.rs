@@ -7,7 +7,7 @@ use deployment_plan::Plan;
 use model::requirements::ties;
 use model::{Cluster, DesiredState};
 use quadlet::{Quadlet, QuadletKind};
-use unitfile::{Hash, UnitName};
+use unitfile::{Hash, UnitFile, UnitName};
 
 /// Returns a warning for each launched unit of any set that the removal of another one takes down.
 pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
@@ -24,16 +24,23 @@ pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<Warning> 
     let units = units.chain(others.map(|unit| (&unit.name, unit.hash, unit.desired)));
     let warning = |(name, hash, _): (&UnitName, Hash, _)| {
         let stored = || cluster.files.get(&hash).map(|record| &record.file);
-        let mut needed = ties(name, plan.files.get(&hash).or_else(stored)?).into_iter();
-        let lost = needed
-            .find(|dependency| removed.contains(dependency.name.as_str()))?
-            .name;
-        Some(WarningKind::LostDependency.says(format!(
-            "{name} needs {lost}, and stops when that is removed"
-        )))
+        lost_dependency(name, plan.files.get(&hash).or_else(stored)?, &removed)
     };
     let launched = units.filter(|(_, _, state)| *state == DesiredState::Launched);
     launched.filter_map(warning).collect()
+}
+
+/// Returns a warning if a unit with this file stops with one of the `removed` units.
+pub fn lost_dependency(
+    name: &UnitName,
+    file: &UnitFile,
+    removed: &BTreeSet<&str>,
+) -> Option<Warning> {
+    let mut needed = ties(name, file).into_iter().map(|peer| peer.name);
+    let lost = needed.find(|dependency| removed.contains(dependency.as_str()))?;
+    Some(WarningKind::LostDependency.says(format!(
+        "{name} needs {lost}, and stops when that is removed"
+    )))
 }
 
 /// Returns an error message for each Quadlet that joins a network which this deployment removes. A

@@ -46,6 +46,7 @@ mod dependents;
 mod describe;
 mod desired;
 mod desired_unit;
+mod destroyed_set;
 mod diff;
 mod enabling_links;
 mod environment;
@@ -71,6 +72,7 @@ mod variables;
 
 pub use boundary::Boundary;
 pub use credentials::{KnownCredentials, missing_credential, returning_credentials};
+pub use dependents::lost_dependency;
 pub use describe::describe;
 pub use desired::{DesiredUnitError, desired_units};
 pub use desired_unit::DesiredUnit;

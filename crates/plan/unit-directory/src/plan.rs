@@ -14,6 +14,7 @@ use crate::activation::manual_jobs;
 use crate::boundary::Boundary;
 use crate::dependents::{lost_dependencies, removed_networks};
 use crate::describe::{Description, planned_progress};
+use crate::destroyed_set::lost_credentials;
 use crate::misspelt::{misspelt_order, unknown_names};
 use crate::other_directory::other_directory;
 use crate::separated::separated_units;
@@ -103,6 +104,7 @@ impl Plan {
         let warnings = [
             unused_files(directory, &plan.deployment.content, cluster),
             lost_dependencies(&plan.deployment, cluster),
+            Vec::from_iter(lost_credentials(set, &plan.deployment.content)),
             separated_units(&desired),
             crate::passwords::locked_out_clients(&plan.deployment),
             data::warnings(&desired, &plan.deployment.content, cluster),

@@ -4,7 +4,8 @@
 //! Every handler that changes units, their data or their machines takes a [`Judge`].
 //!
 //! A *strict* caller has asked for refusals in place of warnings. A *limited* caller may affect
-//! only the units of some namespaces, its *reach*.
+//! only the units of some namespaces, its *reach*. A strict *cluster* refuses the warnings about lost
+//! or exposed data for every caller.
 
 pub(crate) mod header;
 
@@ -65,6 +66,8 @@ pub(crate) struct Judge {
     policy: WarningPolicy,
     reach: Reach,
     header: HeaderWarnings,
+    /// Whether the request changes nothing, so that no warning refuses it.
+    is_dry_run: bool,
     /// The version of the client, if that is fleetctl.
     pub(crate) fleetctl: Option<String>,
 }
@@ -72,7 +75,16 @@ pub(crate) struct Judge {
 impl Judge {
     /// Refuses a change, or adds its warnings to the headers of the response.
     pub(crate) async fn admit(&self, change: Change) -> Result<(), ApiError> {
-        let mut warnings = self.verdict(change, Vec::new()).await?;
+        self.admit_with(change, Vec::new()).await
+    }
+
+    /// As [`admit`](Self::admit), with the `findings` that the handler has made.
+    pub(crate) async fn admit_with(
+        &self,
+        change: Change,
+        findings: Vec<Finding>,
+    ) -> Result<(), ApiError> {
+        let mut warnings = self.verdict(change, findings).await?;
         warnings.retain(|warning| !self.policy.allows(warning));
         self.header.set(warnings);
         Ok(())
@@ -103,10 +115,17 @@ impl Judge {
         let verdict = self
             .policy
             .verdict(&findings, &|unit| self.reach.contains(unit));
-        verdict.map_err(|refusal| match refusal {
+        let warnings = verdict.map_err(|refusal| match refusal {
             Refusal::OutOfReach(_) => self.reach.refusal(refusal),
-            Refusal::Forbidden(_) | Refusal::Strict(_) => ApiError::conflict(refusal),
-        })
+            _ => ApiError::conflict(refusal),
+        })?;
+        if !self.is_dry_run
+            && let Some(refusal) = self.policy.refusal_by_strict_cluster(&warnings)
+            && self.api.is_strict().await?
+        {
+            return Err(ApiError::conflict(refusal));
+        }
+        Ok(warnings)
     }
 
     /// Returns findings about the processes that write to a volume without belonging to its units.
@@ -139,6 +158,7 @@ impl Judge {
     /// The judge of a dry run, which lists the warnings even for a strict caller.
     pub(crate) fn for_dry_run(mut self, is_dry_run: bool) -> Self {
         self.policy.strict &= !is_dry_run;
+        self.is_dry_run = is_dry_run;
         self
     }
 
@@ -212,6 +232,7 @@ impl FromRequestParts<Arc<Api>> for Judge {
             policy,
             reach,
             header,
+            is_dry_run: false,
             fleetctl: values(USER_AGENT)
                 .find_map(|agent| agent.strip_prefix("fleetctl/"))
                 .map(str::to_owned),

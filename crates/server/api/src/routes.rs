@@ -298,6 +298,10 @@ fn v2() -> Vec<Route> {
         POST "/cluster/check" Admin => cluster::paths::check as check_paths;
         /// makes the machines give each other their addresses in a network: `{"network":"10.0.0.0/24"}`, or `null`
         PUT "/cluster/preferred-network" Admin => cluster::preferred_network::put as prefer_network;
+        /// whether the cluster is [strict](warnings.md#a-strict-cluster)
+        GET "/cluster/strict" Viewer Open => cluster::strict::get as get_strictness;
+        /// makes the cluster strict, or ends that: `{"strict":true}`
+        PUT "/cluster/strict" Admin => cluster::strict::put as set_strictness;
         /// opens a port of this machine for a check, and names its firewall
         POST "/cluster/check/listen" Admin => cluster::paths::listen as listen_for_check;
         /// makes this machine's connections of a check

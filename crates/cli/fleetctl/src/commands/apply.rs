@@ -206,6 +206,7 @@ async fn checked_files(
     quadlets.print_advice(path);
     super::convert::written::warn_if_outdated(path);
     named.print_warnings(&options.variables.variable_files);
+    warnings::apply_cluster_policy(client).await;
     if check.has_errors() {
         return None;
     }
@@ -260,7 +261,7 @@ async fn send(
         let plan = submission.preview(set).await?;
         return deployment::report_dry_run(client, reported.insert(plan)).await;
     }
-    if warnings::policy().strict {
+    if warnings::policy().strict || warnings::is_refused() {
         // check the warnings of a dry run first, because a server before 1.4.0 ignores `--strict`
         let plan = submission.preview(set).await;
         if let Err(error) = plan.and_then(|plan| Ok(warnings::check(&plan.warnings)?)) {

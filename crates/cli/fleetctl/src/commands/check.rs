@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::bail;
-use api_types::v2::{ApplyRequest, DirectoryFile, Plan};
+use anyhow::{anyhow, bail};
+use api_types::v2::{ApplyRequest, DirectoryFile, FileProblem, Plan};
 use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
@@ -15,6 +15,7 @@ use local_units::quadlets::{Quadlets, read_siblings};
 use local_units::source_files::{read_named_files, read_source_files};
 use local_units::variables::VariableOptions;
 use model::text::shell_word;
+use serde::Serialize;
 use terminal::{output, warnings};
 use unit_directory::{
     CREDENTIALS, FileKind, Refusal, SourceFile, UnitDirectory, is_quadlet_source,
@@ -22,6 +23,8 @@ use unit_directory::{
 };
 
 use super::exit_code;
+use crate::args::OutputFormat;
+use crate::json_result::JsonResult;
 use crate::namespace::GivenName;
 use crate::submission::Submission;
 
@@ -38,6 +41,10 @@ pub(crate) struct Options {
     /// The values for `{{NAME}}`.
     #[command(flatten)]
     variables: VariableOptions,
+    /// Output format: text or json
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    #[arg(hide_possible_values = true)]
+    output: OutputFormat,
 }
 
 const HELP: &str = "\
@@ -51,7 +58,8 @@ checked as its instances. A problem is only a warning if a drop-in on a machine,
 instance, could still correct it.
 
 The exit code is 1 if there is a problem, and otherwise 0. Advice about a Quadlet does not count as
-a problem. An invalid [X-Fleet] value in a template counts only with --strict.
+a problem. An invalid [X-Fleet] value in a template counts only with --strict. With
+--output json, stdout has one object that lists the problems.
 
 Examples:
   fleetctl check shop
@@ -60,7 +68,34 @@ Examples:
 /// Stands for the set if its name is not given.
 const ANY_SET: &str = "check";
 
-pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+/// What the command has found, for `--output json`.
+#[derive(Default, Serialize)]
+struct Report {
+    problems: Vec<FileProblem>,
+}
+
+pub(crate) async fn run(
+    client: anyhow::Result<Client>,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
+    let (json, mut report) = (JsonResult::begin(options.output), Report::default());
+    let outcome = async { check_paths(&client?, options, &mut report).await }.await;
+    if let Some(json) = json {
+        let problems = anyhow!("The files have problems");
+        let judged = match &outcome {
+            Ok(code) if *code == ExitCode::FAILURE => Err(&problems),
+            outcome => outcome.as_ref(),
+        };
+        json.print(judged, Some(report))?;
+    }
+    outcome
+}
+
+async fn check_paths(
+    client: &Client,
+    options: &Options,
+    report: &mut Report,
+) -> anyhow::Result<ExitCode> {
     let set = options.set.as_ref().map(|set| set.qualified(client));
     let mut is_clean = true;
     let mut unchecked = None;
@@ -80,9 +115,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         is_clean &= result.is_clean();
         result.add(directory, quadlets.advice().to_vec());
         output::print(&result.to_text());
+        report.problems.extend(result.problems.iter().cloned());
         named.print_warnings(&options.variables.variable_files);
         if !result.has_errors() && is_whole_directory {
-            is_clean &= is_accepted(client, directory, files, set.as_deref()).await;
+            is_clean &= is_accepted(client, directory, files, set.as_deref(), report).await;
         }
         if result.unchecked.is_some() {
             unchecked = Some(result);
@@ -91,6 +127,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if let Some(result) = unchecked {
         result.warn_if_unchecked();
     }
+    warnings::apply_cluster_policy(client).await;
     Ok(exit_code(is_clean))
 }
 
@@ -101,6 +138,7 @@ async fn is_accepted(
     directory: &Path,
     files: Vec<SourceFile>,
     set: Option<&str>,
+    report: &mut Report,
 ) -> bool {
     let missing = missing_credentials(client, &files).await;
     // A missing credential is only a warning, because secrets are often stored just before the
@@ -141,6 +179,12 @@ async fn is_accepted(
             }
             for reason in reasons {
                 output::print(&format!("{}: error: {reason}", directory.display()));
+                report.problems.push(FileProblem {
+                    path: directory.display().to_string(),
+                    line: 0,
+                    error: true,
+                    message: reason,
+                });
             }
             return false;
         }

@@ -18,6 +18,7 @@ mod remove;
 mod replace_ca;
 mod restore;
 mod status;
+mod strict;
 mod token;
 mod upgrade;
 mod user;
@@ -50,10 +51,13 @@ pub(crate) enum ClusterCommand {
     Init(init::Options),
     Join(join::Options),
     Token(token::Options),
+    // scripts may abbreviate it so
+    #[command(aliases = ["s", "st"])]
     Status(status::Options),
     Network(network::Options),
     Front(front::Options),
     Alarms(alarms::Options),
+    Strict(strict::Options),
     Check(check::Options),
     Prefer(prefer::Options),
     Remove(remove::Options),
@@ -113,10 +117,11 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Network(options) => network::run(&client().await?, options).await,
         ClusterCommand::Front(options) => front::run(&client().await?, options).await,
         ClusterCommand::Alarms(options) => alarms::run(&client().await?, options).await,
+        ClusterCommand::Strict(options) => strict::run(&client().await?, options).await,
         ClusterCommand::Check(options) => check::run(&client().await?, options).await,
         ClusterCommand::Prefer(options) => prefer::run(&client().await?, options).await,
         ClusterCommand::Remove(options) => remove::run(&client().await?, options).await,
-        ClusterCommand::User(options) => user::run(&client().await?, options).await,
+        ClusterCommand::User(options) => user::run(&client().await?, global, options).await,
         ClusterCommand::ReplaceCa(options) => replace_ca::run(global, options).await,
         ClusterCommand::Backup(options) => backup::run(&client().await?, options).await,
         ClusterCommand::Restore(options) => {

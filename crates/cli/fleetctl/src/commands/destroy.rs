@@ -92,6 +92,9 @@ async fn destroy_set(client: &Client, set: &str, blocking: &Blocking) -> anyhow:
     let succeeded = submission.apply(set, blocking).await?;
     if succeeded && !blocking.no_block {
         client.delete_set(set).await.with_context(failed)?;
+        output::eprint(&format!(
+            "The history of set {set} is deleted; \"fleetctl apply\" deploys its directory again"
+        ));
         output::print(&format!("Set {set} destroyed"));
     }
     Ok(exit_code(succeeded))

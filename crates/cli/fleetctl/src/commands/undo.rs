@@ -3,20 +3,23 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use api_types::v2::{UndoRequest, UnitUndo, UnitUndoRequest};
+use api_types::v2::{Plan, UndoRequest, UnitUndo, UnitUndoRequest};
 use clap::Args;
 use client::{Client, ClientError};
 use model::protocol::DATA_STEPS;
 use model::text::shell_word;
+use serde::Serialize;
 use terminal::{output, warnings};
 use unit_directory::UndoError;
 use unitfile::UnitName;
 
 use super::exit_code;
 use super::history::{Found, Subject, submitted};
-use crate::args::Blocking;
+use crate::args::{Blocking, OutputFormat};
+use crate::json_result::JsonResult;
 use crate::problems;
 use crate::similar_units::unit_not_found;
+use crate::submission::with_latest_state;
 use crate::unit_changes::{follow_replacements, replace_files};
 use crate::{deployment, earlier_release};
 
@@ -42,6 +45,10 @@ pub(crate) struct Options {
     /// Keep the present values of all credentials, such as a password that was changed since
     #[arg(long)]
     keep_credentials: bool,
+    /// Output format: text or json
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    #[arg(hide_possible_values = true)]
+    output: OutputFormat,
     /// How long to wait.
     #[command(flatten)]
     blocking: Blocking,
@@ -62,6 +69,8 @@ with `fleetctl start --replace`. A second `undo` returns to the state before the
 After an apply that has failed, `undo` never goes back further than to the state before that apply,
 unless --to says so. \"fleetctl history\" lists the numbers and versions.
 
+With --output json, stdout has one object, even after a failure.
+
 Examples:
   fleetctl undo shop
   fleetctl undo shop --to 9
@@ -69,20 +78,47 @@ Examples:
   fleetctl undo hello.service --to 3fa2b1c
   fleetctl undo web@                           all instances of web@.service";
 
-pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    match options.subject.find(client).await? {
-        Found::Set(set) => undo_set(client, &set, options).await,
-        Found::Unit(unit) if options.dry_run || options.with_data || options.message.is_some() => {
-            output::eprint(&format!(
-                "Error: --dry-run, --with-data and --message need a set, and {unit} is none. Run 'fleetctl help undo' for usage."
-            ));
-            Ok(ExitCode::from(crate::USAGE_ERROR))
-        }
-        Found::Unit(unit) => undo_unit(client, unit, options).await,
-    }
+/// The server's answer, for `--output json`.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Answer {
+    Set(Box<Plan>),
+    Unit(Box<UnitUndo>),
 }
 
-async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(
+    client: anyhow::Result<Client>,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
+    let (json, mut answer) = (JsonResult::begin(options.output), None);
+    let outcome = async {
+        let client = &client?;
+        match options.subject.find(client).await? {
+            Found::Set(set) => undo_set(client, &set, options, &mut answer).await,
+            Found::Unit(unit)
+                if options.dry_run || options.with_data || options.message.is_some() =>
+            {
+                output::eprint(&format!(
+                    "Error: --dry-run, --with-data and --message need a set, and {unit} is none. Run 'fleetctl help undo' for usage."
+                ));
+                Ok(ExitCode::from(crate::USAGE_ERROR))
+            }
+            Found::Unit(unit) => undo_unit(client, unit, options, &mut answer).await,
+        }
+    }
+    .await;
+    if let Some(json) = json {
+        json.print(outcome.as_ref(), answer)?;
+    }
+    outcome
+}
+
+async fn undo_set(
+    client: &Client,
+    set: &str,
+    options: &Options,
+    answer: &mut Option<Answer>,
+) -> anyhow::Result<ExitCode> {
     let parse = |to: &String| {
         let number = to.parse().ok();
         number.with_context(|| format!("{to:?} is not the number of a deployment"))
@@ -116,9 +152,14 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
         output::eprint(&format!("Returning set {set} to deployment {number}"));
     }
     if options.dry_run {
+        *answer = Some(Answer::Set(plan.clone().into()));
         return deployment::report_dry_run(client, &plan).await;
     }
-    let succeeded = deployment::follow(client, &plan, &options.blocking).await?;
+    let followed = deployment::follow(client, &plan, &options.blocking).await;
+    if options.output == OutputFormat::Json {
+        *answer = Some(Answer::Set(with_latest_state(client, plan).await.into()));
+    }
+    let succeeded = followed?;
     if succeeded && !options.blocking.no_block {
         output::eprint(&problems::remarks(
             &problems::of_set(client, set, &[]).await,
@@ -131,6 +172,7 @@ async fn undo_unit(
     client: &Client,
     argument: String,
     options: &Options,
+    answer: &mut Option<Answer>,
 ) -> anyhow::Result<ExitCode> {
     let name = UnitName::parse(&argument)
         .with_context(|| format!("{argument:?} is not a valid unit name"))?;
@@ -169,6 +211,7 @@ async fn undo_unit(
         Err(error) => return Err(error).context(format!("Unable to undo {name}")),
     };
     announce(&name, &undo);
+    *answer = Some(Answer::Unit(undo.clone().into()));
     let is_complete = match files {
         // the last change has failed and was rolled back, so there is nothing to undo
         _ if undo.withdrawn => true,

@@ -51,22 +51,22 @@ Examples:
   fleetctl volume restore db";
 
 pub(crate) async fn run(
-    client: &Client,
+    client: anyhow::Result<Client>,
     global: &GlobalOptions,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
     match &options.command {
-        None => list::run(client, &list::Options::default()).await,
-        Some(VolumeCommand::List(options)) => list::run(client, options).await,
+        None => list::run(&client?, &list::Options::default()).await,
+        Some(VolumeCommand::List(options)) => list::run(&client?, options).await,
         Some(VolumeCommand::Backup(options)) => backups::back_up(client, options).await,
-        Some(VolumeCommand::Backups(options)) => backups::list(client, options).await,
-        Some(VolumeCommand::Restore(options)) => restore::run(client, options).await,
-        Some(VolumeCommand::Verify(options)) => backups::verify(client, options).await,
-        Some(VolumeCommand::RemoveBackups(options)) => backups::remove(client, options).await,
-        Some(VolumeCommand::Adopt(options)) => adopt::run(client, options).await,
-        Some(VolumeCommand::Acknowledge(options)) => acknowledge::run(client, options).await,
-        Some(VolumeCommand::Remove(options)) => remove::run(client, options).await,
-        Some(VolumeCommand::Target(options)) => target::run(client, global, options).await,
+        Some(VolumeCommand::Backups(options)) => backups::list(&client?, options).await,
+        Some(VolumeCommand::Restore(options)) => restore::run(&client?, options).await,
+        Some(VolumeCommand::Verify(options)) => backups::verify(&client?, options).await,
+        Some(VolumeCommand::RemoveBackups(options)) => backups::remove(&client?, options).await,
+        Some(VolumeCommand::Adopt(options)) => adopt::run(&client?, options).await,
+        Some(VolumeCommand::Acknowledge(options)) => acknowledge::run(&client?, options).await,
+        Some(VolumeCommand::Remove(options)) => remove::run(&client?, options).await,
+        Some(VolumeCommand::Target(options)) => target::run(&client?, global, options).await,
     }
     .map(|()| ExitCode::SUCCESS)
 }

@@ -115,6 +115,7 @@ impl<'a> Comparison<'a> {
     ) -> anyhow::Result<bool> {
         let client = self.client;
         print_plan(client, described).await?;
+        terminal::warnings::apply_cluster_policy(client).await;
         let deployment = &described.deployment;
         let new = credentials(deployment, CredentialAction::Set);
         if !new.is_empty() {

@@ -54,6 +54,7 @@ pub async fn download(
         digest,
         types: BTreeMap::new(),
         private: Vec::new(),
+        left_out: BTreeMap::new(),
         sources,
         _copies: Vec::new(),
     })

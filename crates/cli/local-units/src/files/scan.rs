@@ -13,7 +13,8 @@ use model::limits;
 use quadlet::BuildContext;
 use unit_directory::CREDENTIALS;
 
-use super::summary::{ListedFile, Summaries};
+use super::own_files::OTHERS_MAY_READ;
+use super::summary::{FileType, ListedFile, Summaries};
 use super::{Excludes, LocalTree};
 use crate::local_file::cannot_read;
 
@@ -21,8 +22,6 @@ use crate::local_file::cannot_read;
 const SET_ID: u32 = 0o6000;
 /// The only executable bit that git keeps.
 const OWNER_MAY_EXECUTE: u32 = 0o100;
-/// The bits that let the group and all other users read a file.
-const OTHERS_MAY_READ: u32 = 0o044;
 
 /// The entries of a manifest, before the files are read.
 #[derive(Default)]
@@ -57,7 +56,7 @@ impl Selection {
     }
 }
 
-/// Reads the selected files. Whatever is refused is refused before any file is read.
+/// Reads the selected files. Leaves out Flotilla's own keys and backups, and refuses one that is named.
 ///
 /// A link among the paths stands for its target. Links within the directories that they name stay links.
 /// `top` is the directory that is applied, whose `.fleetignore` counts too.
@@ -105,7 +104,7 @@ pub(super) fn scan(
         summaries.adapt_modules(&mut listing.files)?;
     }
     summaries.read(&listing.files)?;
-    listing.into_tree(summaries)
+    listing.into_tree(summaries, &named)
 }
 
 /// Follows the links in a path that `Files=` names.
@@ -221,10 +220,24 @@ impl Listing {
         Ok(())
     }
 
-    fn into_tree(mut self, summaries: &Summaries) -> anyhow::Result<LocalTree> {
+    fn into_tree(
+        mut self,
+        summaries: &Summaries,
+        named: &BTreeSet<&str>,
+    ) -> anyhow::Result<LocalTree> {
+        let mut left_out = BTreeMap::new();
         let (mut types, mut sources) = (BTreeMap::new(), HashMap::new());
         for file in self.files {
             let (content, file_type) = summaries.of(&file);
+            if let Some(FileType::Own(own)) = file_type {
+                let path = &file.path;
+                if named.contains(path.as_str()) {
+                    bail!("{path} is {own}, and every user can read files; use LoadCredential=");
+                }
+                self.private.retain(|private| private != path);
+                left_out.insert(file.source, own);
+                continue;
+            }
             types.extend(file_type.map(|kind| (file.path.clone(), kind)));
             let entry = Entry::File {
                 content,
@@ -241,6 +254,7 @@ impl Listing {
             digest: Digest::of(&text),
             types,
             private: self.private,
+            left_out,
             sources,
             _copies: summaries.modules.values().cloned().collect(),
         })

@@ -14,7 +14,7 @@ use anyhow::Context;
 use model::content::{Content, Hasher};
 use tempfile::TempPath;
 
-use super::python;
+use super::{OwnFile, python};
 use crate::local_file::cannot_read;
 
 /// How much of a file is in memory at a time. Its type is told from the first part.
@@ -42,6 +42,8 @@ pub(crate) enum FileType {
     Program(&'static str),
     /// A text with a private key in the format of OpenSSL, OpenSSH or OpenPGP.
     PrivateKey,
+    /// A key or a backup of Flotilla.
+    Own(OwnFile),
     /// A script whose first line ends in CRLF. Linux takes the CR for a part of the interpreter's name.
     ScriptWithCrlf,
     /// Another script, with its interpreter.
@@ -127,7 +129,8 @@ fn summarize(path: &Path, buffer: &mut Vec<u8>) -> io::Result<Summary> {
         buffer.clear();
         let length = file.by_ref().take(PART).read_to_end(buffer)? as u64;
         if size == 0 {
-            found = file_type(buffer);
+            let own = OwnFile::with_start(path, buffer)?;
+            found = own.map(FileType::Own).or_else(|| file_type(buffer));
         }
         hasher.update(buffer);
         size += length;

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use api_types::warning::WarningKind;
+use api_types::warning::{Warning, WarningKind};
 use model::content::Digest;
 use model::files::DIRECTORY;
 use quadlet::QuadletName;
 use terminal::format::names;
 use terminal::warnings;
-use unitfile::UnitFile;
+use unitfile::{UnitFile, UnitName};
 
 use super::{DirectoryFiles, FileType, LocalTree, mounts};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
@@ -45,12 +45,25 @@ impl DirectoryFiles {
             ]
             .into_iter()
             .flatten();
-            if let Some(warning) = about_secrets(tree, &variables) {
-                warnings::warn(&WarningKind::FilesSecret.says(format!("{name}: {warning}")));
-            }
+            tree.warn_of_secrets(name, &variables);
             for warning in of_service.filter(|_| runs_on_machine) {
                 warnings::warn(&WarningKind::FilesUnusable.says(format!("{name}: {warning}")));
             }
+        }
+    }
+}
+
+impl LocalTree {
+    /// Names the secrets that are left out, and warns of those that `unit` seems to ship.
+    pub(super) fn warn_of_secrets(&self, unit: &UnitName, variables: &[Digest]) {
+        for (path, own) in &self.left_out {
+            warnings::warn(&Warning::note(format!(
+                "{} is {own}, and is not shipped; keep it outside of the project",
+                path.display()
+            )));
+        }
+        if let Some(warning) = about_secrets(self, variables) {
+            warnings::warn(&WarningKind::FilesSecret.says(format!("{unit}: {warning}")));
         }
     }
 }
@@ -68,8 +81,9 @@ fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
     let paths = Vec::from_iter(paths.into_iter().map(String::as_str));
     (!paths.is_empty()).then(|| {
         format!(
-            "every user can read its files, including private files and variable files: {}; list \
-             them in .fleetignore, or move them to credentials/",
+            "every user of the cluster and of its machines can read the files that it ships, \
+             including private files and variable files: {}; list them in .fleetignore, or move \
+             them to credentials/",
             names(&paths)
         )
     })

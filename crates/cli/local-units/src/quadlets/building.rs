@@ -1,14 +1,17 @@
 //! Builds the images of containers with `Project=`, on this computer.
 
-use std::io;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use api_types::warning::WarningKind;
 use ignore::gitignore::GitignoreBuilder;
 use os::command;
 use os::program::{Guard, Run};
-use terminal::output;
+use terminal::{format, output, warnings};
 
+use crate::files::{OTHERS_MAY_READ, OwnFile};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 
 /// The names of a recipe, in the order in which podman looks for them.
@@ -24,8 +27,8 @@ pub(super) struct Build<'a> {
 }
 
 impl Build<'_> {
-    /// Builds the image, unless it could get the files in `credentials`. The engine's cache makes this
-    /// quick if nothing has changed, and gives the same image.
+    /// Builds the image, unless it could get the files in `credentials`, or one of Flotilla's own keys
+    /// and backups. The engine's cache makes this quick if nothing has changed, and gives the same image.
     pub(super) async fn run(&self, credentials: &Path) -> Result<()> {
         let recipe = RECIPES
             .into_iter()
@@ -39,6 +42,7 @@ impl Build<'_> {
         for secret in [credentials, &self.project.join(".env")] {
             self.ensure_ignored(recipe, secret)?;
         }
+        self.check_context(recipe)?;
         output::eprint(&format!("Building {}", self.image));
         let mut build = command!(
             self.engine,
@@ -92,6 +96,43 @@ impl Build<'_> {
         Ok(())
     }
 
+    /// Fails if the engine gets one of Flotilla's own keys or backups, and warns of private files.
+    fn check_context(&self, recipe: &str) -> Result<()> {
+        let name = self.ignore_file(self.project, recipe);
+        let rules = local_file::read_found(&self.project.join(&name), MAX_SOURCE_BYTES);
+        let rules = unitfile::decode_lossy(&rules.unwrap_or_default()).to_string();
+        let mut private = Vec::new();
+        for path in context_files(self.project, &rules)? {
+            let source = self.project.join(&path);
+            // the engine reports a file that it needs and cannot read
+            let own = OwnFile::of(&source).unwrap_or_default();
+            let is_private = source
+                .metadata()
+                .is_ok_and(|found| found.mode() & OTHERS_MAY_READ == 0);
+            if (own.is_none() && !is_private) || engine_ignores(&rules, &path)? {
+                continue;
+            }
+            let path = path.display().to_string();
+            if let Some(own) = own {
+                bail!(
+                    "the image could get {path}, which is {own}; move it out of the project, or \
+                     add the line {path} to {name}"
+                );
+            }
+            private.push(path);
+        }
+        private.sort_unstable();
+        if !private.is_empty() {
+            warnings::warn(&WarningKind::FilesSecret.says(format!(
+                "every user of the cluster can read {}, which could get private files: {}; list \
+                 them in {name}, or move them to credentials/",
+                self.image,
+                format::names(&private)
+            )));
+        }
+        Ok(())
+    }
+
     /// The name of the only ignore file that the engine reads. The file need not exist.
     fn ignore_file(&self, project: &Path, recipe: &str) -> String {
         // in the order of buildah's `ContainerIgnoreFile`
@@ -106,6 +147,26 @@ impl Build<'_> {
             .find(|name| project.join(name).exists())
             .unwrap_or_else(|| ".dockerignore".to_owned())
     }
+}
+
+/// Lists the regular files below `project`, by their relative paths. To save time, it skips the
+/// directories at the top that the `rules` exclude as a whole.
+fn context_files(project: &Path, rules: &str) -> Result<Vec<PathBuf>> {
+    let has_exceptions = rules.lines().any(|line| line.trim_start().starts_with('!'));
+    let (mut files, mut open) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(directory) = open.pop() {
+        let may_skip = directory.as_os_str().is_empty() && !has_exceptions;
+        let entries = fs::read_dir(project.join(&directory)).into_iter();
+        for entry in entries.flatten().flatten() {
+            let (path, kind) = (directory.join(entry.file_name()), entry.file_type()?);
+            if kind.is_file() {
+                files.push(path);
+            } else if kind.is_dir() && !(may_skip && engine_ignores(rules, &path)?) {
+                open.push(path);
+            }
+        }
+    }
+    Ok(files)
 }
 
 /// Whether the `rules` of an ignore file exclude `path`.

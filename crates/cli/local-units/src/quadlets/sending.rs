@@ -88,6 +88,7 @@ impl<'a> Sender<'a> {
             processor: foreign_machine.map(|machine| name_in_images(&machine.architecture)),
         };
         let built = build.run(&root.join(unit_directory::CREDENTIALS)).await;
+        warnings::apply_cluster_policy(self.client).await;
         built.with_context(|| format!("{unit}: cannot build {image}"))
     }
 

@@ -42,6 +42,7 @@
 //! | `servers/<machine>/<boot>` | where the units of the machine listen | that machine |
 //! | `superseded/<machine>/<boot>` | servers of an absent boot whose connections are to end | leader |
 //! | `front/<name>` | entry in the table of the front: a domain, instances, a machine | leader |
+//! | `strict` | none: the cluster refuses warnings about lost or exposed data | API |
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!
@@ -88,7 +89,7 @@ pub(crate) use rollout::BaseRevision;
 pub(crate) use sequence::Sequence;
 pub(crate) use text::Text;
 pub(crate) use unit::Unit;
-pub(crate) use values::{Commit, Duplicate, Epoch, Fencing, Leader, Metadata, Target};
+pub(crate) use values::{Commit, Duplicate, Epoch, Fencing, Leader, Metadata, Strict, Target};
 
 /// The kinds of records that have a file of their own.
 const KINDS: &[Kind] = &[

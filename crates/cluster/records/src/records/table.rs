@@ -18,7 +18,7 @@ use model::{
 };
 use unitfile::UnitName;
 
-use super::values::{Commit, Duplicate, Epoch, Fencing, Leader, Metadata, Target};
+use super::values::{Commit, Duplicate, Epoch, Fencing, Leader, Metadata, Strict, Target};
 use super::{DecodedChange, Kind, Record, Stored};
 
 /// Implements [`Record`] for each `PREFIX + ID => VALUE`. For a record that is part of [`Cluster`]:
@@ -177,6 +177,9 @@ table! {
     "state/" + (UnitName, MachineId) => UnitState,
         change: |(unit, machine), record| RecordChange::UnitState(unit, machine, record),
         last_known: |(unit, machine), cluster| cluster.unit_states.get(unit)?.get(machine).cloned();
+
+    /// Written and deleted by the API.
+    "strict" + () => Strict;
 
     /// Written and deleted by the leader.
     "target/" + UnitName => Target,

@@ -45,6 +45,10 @@ pub(crate) struct Metadata {
     pub(crate) value: String,
 }
 
+/// `strict`: the cluster refuses warnings about lost or exposed data.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Strict {}
+
 /// `target/<unit>`: the machine that a unit is assigned to, unless the unit is global.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Target {

@@ -56,8 +56,8 @@ impl Volumes {
         let mut key = read(BACKUP_KEY).await?;
         if key.is_none() {
             // create a key and read it back: if several machines try at once, only the first
-            // succeeds
-            let new = crate::random_text(20)?;
+            // succeeds. fleetctl recognizes a saved key by its prefix, and never ships it.
+            let new = format!("{BACKUP_KEY}-{}", crate::random_text(20)?);
             source
                 .restore(&credential(BACKUP_KEY), new.as_bytes())
                 .await

@@ -197,6 +197,9 @@ pub struct ClusterStatus {
     /// Why alarms do not arrive; only with `diagnose`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alarm_failure: Option<String>,
+    /// Whether the cluster refuses warnings about lost or exposed data; only with `diagnose`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub strict: bool,
     /// The members, by machine ID.
     pub members: Vec<Member>,
     /// Whether the store has a leader, and most voters can save writes. With an external etcd: whether

@@ -68,8 +68,14 @@ kinds! {
     LiteralPlaceholder = "literal-placeholder",
     /// a unit would leave its data behind in a move: it has no `VolumeMode=`
     LocalData = "local-data",
+    /// a set is destroyed with its credentials
+    LostCredential = "lost-credential",
     /// a unit needs one that is removed
     LostDependency = "lost-dependency",
+    /// no unit has a `Domain=` any more that is served now
+    LostDomain = "lost-domain",
+    /// a user removes the login with which the command runs
+    LostLogin = "lost-login",
     /// a deployment removes a variable from the environment of a unit
     LostVariable = "lost-variable",
     /// a unit names a credential that does not exist yet
@@ -132,4 +138,19 @@ kinds! {
     VolumeSize = "volume-size",
     /// a credential named `*.store-login` is too short to work as a login
     WeakLogin = "weak-login",
+}
+
+impl WarningKind {
+    /// The kinds that a strict cluster refuses: the command loses or exposes something, and `undo`
+    /// does not bring it back.
+    pub const OF_DATA: &[Self] = &[
+        Self::BackupUnencrypted,
+        Self::DataAtRisk,
+        Self::DataLeftBehind,
+        Self::FilesSecret,
+        Self::LostLogin,
+        Self::OtherDirectory,
+        Self::OutsideNamespace,
+        Self::SharedResource,
+    ];
 }

@@ -7,11 +7,12 @@
 //! | any | [forbidden](Weight::Forbidden) | refused |
 //! | limited to namespaces | [changes](Weight::Changes) a unit outside of them | refused |
 //! | strict | a warning that is not allowed | refused |
+//! | any, on a strict cluster | a warning [of data](WarningKind::OF_DATA) that is not allowed | refused |
 //! | any other | any other | done, with the warning |
 
 use std::collections::BTreeSet;
 
-use super::{Warning, WarningKind};
+use super::{Warning, WarningKind, names};
 
 /// Something that a guard has found in a request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +80,14 @@ pub enum Refusal {
     /// It has warnings, and the caller is strict.
     #[error("{}\nRefused because of --strict; --allow NAME accepts a warning", .0.join("\n"))]
     Strict(Vec<String>),
+    /// It has warnings of these kinds, and the cluster is strict.
+    #[error(
+        "{}\nRefused because the cluster is strict; to accept these warnings, add --allow {} \
+         (fleetctl 1.7.0 or later), or the header Fleet-Allow",
+        .0.join("\n"),
+        names(.1)
+    )]
+    StrictCluster(Vec<String>, BTreeSet<WarningKind>),
 }
 
 /// What the author of a request wants done about warnings.
@@ -101,6 +110,22 @@ impl WarningPolicy {
     /// Whether this warning refuses the request.
     pub fn refuses(&self, warning: &Warning) -> bool {
         self.strict && warning.kind.is_some() && !self.allows(warning)
+    }
+
+    /// The answer of a strict cluster to a request with these warnings. `None` if it accepts them,
+    /// and then the caller need not find out whether the cluster is strict.
+    pub fn refusal_by_strict_cluster<'a>(
+        &self,
+        warnings: impl IntoIterator<Item = &'a Warning>,
+    ) -> Option<Refusal> {
+        let (mut lines, mut kinds) = (Vec::new(), BTreeSet::new());
+        for warning in warnings.into_iter().filter(|it| !self.allows(it)) {
+            if let Some(kind) = warning.kind.filter(|it| WarningKind::OF_DATA.contains(it)) {
+                lines.push(warning.to_string());
+                kinds.insert(kind);
+            }
+        }
+        (!lines.is_empty()).then_some(Refusal::StrictCluster(lines, kinds))
     }
 
     /// Returns the warnings with which a request is carried out. `reaches` tells whether its author may

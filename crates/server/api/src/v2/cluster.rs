@@ -15,6 +15,7 @@ mod recorded;
 pub(crate) mod reports;
 pub(crate) mod status;
 pub(crate) mod store;
+pub(crate) mod strict;
 pub(crate) mod tokens;
 pub(crate) mod traffic;
 pub(crate) mod users;

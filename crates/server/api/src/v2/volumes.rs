@@ -46,6 +46,9 @@ pub(crate) async fn list(
     let selection = Selection::parse(&query)?;
     let mut volumes = api.all_volumes().await?;
     volumes.retain(|volume| reach.contains_volume(volume));
+    if let Some(namespace) = query.namespace()? {
+        volumes.retain(|volume| volume.is_in(&namespace));
+    }
     volumes.retain(|volume| {
         let mut units = volume.units.iter().filter_map(|unit| unit.parse().ok());
         let is_on_selected_machine = selection

@@ -109,7 +109,8 @@ async fn write_atomically(
             "{path} is not encrypted: give a public key with --recipient."
         )));
     }
-    // with `--strict`, a backup that has caused a warning must not replace the previous file
+    // a backup whose warning refuses the command must not replace the previous file
+    warnings::apply_cluster_policy(client).await;
     warnings::check(&[])?;
     let persisted = if options.force {
         file.persist(&options.file)

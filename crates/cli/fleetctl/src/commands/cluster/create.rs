@@ -16,7 +16,7 @@ use identity::{JoinToken, UserFile, check_user_name};
 use ssh::Ssh;
 use terminal::output;
 
-use super::{add, front, network};
+use super::{add, front, network, strict};
 use crate::args::GlobalOptions;
 use crate::connect::{new_client, read_machine_names};
 use crate::hosts::{self, Host, PackageOptions};
@@ -42,6 +42,9 @@ pub(crate) struct Options {
     /// Serve the domains of units with HTTPS; you accept the terms of Let's Encrypt
     #[arg(long)]
     front: bool,
+    /// Refuse later commands that would lose or expose data; see "fleetctl cluster strict"
+    #[arg(long)]
+    strict_data: bool,
     /// ACME directory of the front's certificate authority [default: Let's Encrypt]
     #[arg(long, value_name = "URL", requires = "front")]
     authority: Option<String>,
@@ -64,7 +67,7 @@ for it. After an interruption, run the command again: it continues where it stop
 belong to another cluster are refused.
 
 Example:
-  fleetctl cluster create --front root@a root@b root@c";
+  fleetctl cluster create --front --strict-data root@a root@b root@c";
 
 /// Creates the cluster with the token on stdin, and revokes that token at once. It only serves to
 /// recognize the cluster later; the other machines join with tokens that expire soon.
@@ -132,6 +135,9 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         fs::remove_file(unfinished)?;
     }
     add::admit(&client, &hosts, &options.packages, options.front).await?;
+    if options.strict_data {
+        strict::set(&client, true).await?;
+    }
     if std::io::stdout().is_terminal() {
         read_machine_names(&client).await;
     }

@@ -82,11 +82,15 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
     let lines = |problems: &[Problem]| format::with_names(&crate::problems::lines(problems), full);
     let mut notes = status.diagnosis.clone();
     notes.retain(|problem| !problem.is_fault());
+    let mut remarks = lines(&notes);
+    if status.strict {
+        remarks += &format!("{}\n", super::strict::describe(status.strict));
+    }
     // scripts take the verdict of a cluster without faults from the last line
     let mut text = format!(
         "{}\n{}{}\n{}",
         table::with_header(header, rows),
-        lines(&notes),
+        remarks,
         diagnosis::status::verdict(status, name),
         lines(&diagnosis::status::faults(status, name))
     );

@@ -4,14 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
 use api_types::v2::{Role, User, UserRequest};
-use api_types::warning::WarningKind;
+use api_types::warning::{WarningKind, lost_login};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use identity::{KeyPair, UserFile, check_user_name};
 use model::protocol::{CA_REPLACEMENT, LIMITED_USERS};
-use terminal::{output, table};
+use terminal::{output, table, warnings};
 
-use crate::args::{OutputFormat, values};
+use crate::args::{GlobalOptions, OutputFormat, values};
+use crate::server_selection::Servers;
 use crate::timestamp;
 
 /// Manage the people who may use the cluster from elsewhere
@@ -118,10 +119,14 @@ Examples:
   fleetctl cluster user list
   fleetctl cluster user remove alice";
 
-pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+pub(super) async fn run(
+    client: &Client,
+    global: &GlobalOptions,
+    options: &Options,
+) -> anyhow::Result<()> {
     match &options.command {
         Some(UserCommand::Add(options)) => add(client, options).await,
-        Some(UserCommand::Remove { name }) => remove(client, name).await,
+        Some(UserCommand::Remove { name }) => remove(client, global, name).await,
         Some(UserCommand::SignIn { name, expires }) => sign_in(client, name, *expires).await,
         Some(UserCommand::List { output }) => list(client, *output).await,
         None => list(client, OutputFormat::Text).await,
@@ -153,17 +158,19 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
     if let Some(namespace) = client.namespace().get()
         && options.namespaces.is_empty()
     {
-        terminal::warnings::warn(&WarningKind::OutsideNamespace.says(format!(
+        warnings::warn(&WarningKind::OutsideNamespace.says(format!(
             "{name} gets the whole cluster; to limit the user, add --namespaces {namespace}"
         )));
     }
     if !options.namespaces.is_empty() {
         let cluster = client.capabilities().await?;
         if cluster.protocol >= CA_REPLACEMENT && !cluster.has(LIMITED_USERS) {
-            terminal::warnings::warn(&WarningKind::EarlierRelease.says(format!(
+            warnings::warn(&WarningKind::EarlierRelease.says(format!(
 "machine {:.8} runs fleetd {}, which admits no limited user; upgrade it before {name} connects to it", cluster.oldest_machine_id, cluster.oldest_version)));
         }
     }
+    warnings::apply_cluster_policy(client).await;
+    warnings::check(&[])?;
     let key_pair = KeyPair::generate()?;
     let request = UserRequest {
         role: options.role.into(),
@@ -219,11 +226,26 @@ fn namespaces(user: &User) -> Option<String> {
     (!names.is_empty()).then(|| names.join(","))
 }
 
-async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
-    client
-        .remove_user(name)
-        .await
-        .with_context(|| format!("Unable to remove user {name}"))?;
+async fn remove(client: &Client, global: &GlobalOptions, name: &str) -> anyhow::Result<()> {
+    let file = Servers::select(global)?.user_file;
+    let is_own = file.is_some_and(|path| UserFile::load(&path).is_ok_and(|it| it.user == name));
+    if is_own {
+        warnings::warn(&lost_login(name));
+        warnings::apply_cluster_policy(client).await;
+        warnings::check(&[])?;
+    }
+    if let Err(error) = client.remove_user(name).await {
+        // the server closes the connections of a revoked user, sometimes before it has answered
+        let is_revoked = is_own
+            && error.code().is_none()
+            && client
+                .users()
+                .await
+                .is_err_and(|it| matches!(it.code(), Some(401 | 403)));
+        if !is_revoked {
+            return Err(error).context(format!("Unable to remove user {name}"));
+        }
+    }
     output::print(&format!("User {name} removed; the certificate is revoked"));
     Ok(())
 }

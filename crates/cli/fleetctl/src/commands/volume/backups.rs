@@ -1,12 +1,16 @@
 //! `fleetctl volume backup`, `backups`, `verify` and `remove-backups`.
 
+use std::process::ExitCode;
+
 use anyhow::{Context, bail, ensure};
 use api_types::v2::{VolumeAction, VolumeBackup, VolumeReply};
 use clap::Args;
 use client::Client;
+use serde::Serialize;
 use terminal::{confirm, format, output, table};
 
 use crate::args::OutputFormat;
+use crate::json_result::JsonResult;
 use crate::unit_argument::{find_argument, find_arguments};
 use crate::{timestamp, volumes};
 
@@ -16,6 +20,10 @@ pub(super) struct Backup {
     /// Units with VolumeMode=follow or replicate
     #[arg(required = true, value_name = "UNIT")]
     units: Vec<String>,
+    /// Output format: text or json
+    #[arg(short = 'o', long, value_enum, default_value = "text")]
+    #[arg(hide_possible_values = true)]
+    output: OutputFormat,
 }
 
 /// List the backups of a unit, even after it was destroyed
@@ -57,14 +65,36 @@ pub(super) struct Remove {
     yes: bool,
 }
 
-pub(super) async fn back_up(client: &Client, options: &Backup) -> anyhow::Result<()> {
-    for unit in find_arguments(client, &options.units).await {
-        output::print(&format::with_names(
-            &volumes::back_up(client, &unit.name).await?,
-            false,
-        ));
+/// The backups that the command has made, for `--output json`.
+#[derive(Default, Serialize)]
+struct Made {
+    backups: Vec<VolumeBackup>,
+}
+
+pub(super) async fn back_up(
+    client: anyhow::Result<Client>,
+    options: &Backup,
+) -> anyhow::Result<()> {
+    let (json, mut made) = (JsonResult::begin(options.output), Made::default());
+    let outcome = async {
+        let client = &client?;
+        for unit in find_arguments(client, &options.units).await {
+            let result = volumes::back_up(client, &unit.name).await?;
+            output::print(&format::with_names(&result, false));
+            if json.is_some() {
+                // the server's answer is a sentence with the short ID
+                let all = fetch(client, &unit.name, "").await?.into_iter();
+                made.backups
+                    .extend(all.filter(|it| result.contains(it.short_id())));
+            }
+        }
+        anyhow::Ok(ExitCode::SUCCESS)
     }
-    Ok(())
+    .await;
+    if let Some(json) = json {
+        json.print(outcome.as_ref(), Some(made))?;
+    }
+    outcome.map(drop)
 }
 
 pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> {

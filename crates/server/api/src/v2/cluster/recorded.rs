@@ -20,6 +20,7 @@ pub(super) struct Recorded {
     volumes_at_risk: Vec<Volume>,
     front: Option<FrontStatus>,
     alarm_failure: Option<String>,
+    strict: bool,
     problems: Vec<Problem>,
 }
 
@@ -54,12 +55,13 @@ impl Recorded {
     }
 
     async fn try_read(api: &Api, reach: &Reach, failures: usize) -> Result<Recorded, ApiError> {
-        let (copies, volumes, problems, front, alarm_failure) = tokio::join!(
+        let (copies, volumes, problems, front, alarm_failure, strict) = tokio::join!(
             api.manifest_copies(),
             api.all_volumes(),
             api.problems(Scope::default(), reach, failures),
             super::front::diagnose(api, reach),
             super::alarms::failure(api),
+            api.is_strict(),
         );
         let (mut missing_copies, mut volumes_at_risk) = (copies?, volumes?);
         missing_copies.retain(|copies| {
@@ -77,6 +79,7 @@ impl Recorded {
             volumes_at_risk,
             front,
             alarm_failure,
+            strict: strict?,
             problems: problems?,
         })
     }
@@ -86,6 +89,7 @@ impl Recorded {
         status.volumes_at_risk = self.volumes_at_risk;
         status.front = self.front;
         status.alarm_failure = self.alarm_failure;
+        status.strict = self.strict;
         status.diagnosis.extend(self.problems);
     }
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use admission::Change;
 use api_types::v2::{Role, SignInLink, SignInRequest, User, UserRequest, UserResponse};
+use api_types::warning::lost_login;
 use axum::Extension;
 use axum::extract::{Path, State};
 use identity::{Authority, Fingerprint, Subject, check_user_name};
@@ -13,6 +15,7 @@ use super::{read_authority, sign};
 use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
+use crate::judge::Judge;
 use crate::request::JsonBody;
 use crate::response::{Json, NoContent};
 use crate::web_page::sign_ins;
@@ -120,8 +123,14 @@ fn millis(seconds: u64) -> u64 {
 /// `DELETE /fleet/v2/cluster/users/NAME` removes a user and revokes the certificate.
 pub(crate) async fn delete(
     State(api): State<Arc<Api>>,
+    judge: Judge,
     Path(name): Path<String>,
+    Extension(caller): Extension<Caller>,
 ) -> Result<NoContent, ApiError> {
+    if matches!(&caller, Caller::User { name: own, .. } if *own == name) {
+        let findings = vec![lost_login(&name).into()];
+        judge.admit_with(Change::default(), findings).await?;
+    }
     let removed = api.cluster()?.records.remove_user(&name).await;
     if removed.map_err(|error| ApiError::registry("removing a user", &error))? {
         Ok(NoContent)

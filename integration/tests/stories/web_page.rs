@@ -1,6 +1,7 @@
 //! The web page, in a real browser.
 
 mod access;
+mod application;
 mod browser;
 mod large_cluster;
 mod permanent_address;

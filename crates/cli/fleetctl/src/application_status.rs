@@ -1,5 +1,6 @@
 //! Prints whether an application works, and the list of all applications.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
@@ -145,7 +146,7 @@ struct Screen {
 impl Screen {
     fn cause(&mut self, cause: &Cause) {
         self.paragraph("Cause", &cause.message, 4);
-        for quote in cause.logs.iter().take(MAX_ROWS) {
+        if let Some(quote) = &cause.log {
             self.paragraph("Log", &format!("{}: {}", quote.process, quote.line), 3);
         }
         self.paragraph("Remedy", &cause.remedy, usize::MAX);
@@ -157,7 +158,7 @@ impl Screen {
         self.rows("Visitors", aligned(domains), MAX_ROWS);
         let processes = status.processes.iter().map(|process| {
             let machines = process.machine_ids.iter().map(|id| format::short_id(id));
-            let state = match Vec::from_iter(machines) {
+            let state = match Vec::from_iter(BTreeSet::from_iter(machines)) {
                 machines if machines.is_empty() || process.job => process.describe(now),
                 machines => format!("{} ({})", process.describe(now), format::names(&machines)),
             };

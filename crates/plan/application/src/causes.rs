@@ -33,8 +33,8 @@ const WRONG_PASSWORD: [&str; 3] = [
 pub struct Cause {
     /// What the cluster has observed.
     pub message: String,
-    /// The last errors of the programs that are involved.
-    pub logs: Vec<Quote>,
+    /// The last error of a program that is involved.
+    pub log: Option<Quote>,
     /// What to do; empty if the message says that.
     pub remedy: String,
     #[serde(skip)]
@@ -50,7 +50,7 @@ pub struct Quote {
     pub line: String,
 }
 
-/// The order of causes. Up to [`Rank::Visit`], the application fails.
+/// The order of causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// No deployment has succeeded yet.
@@ -76,10 +76,15 @@ pub(crate) enum Rank {
 }
 
 impl Rank {
+    /// Whether the application fails. A full disk may explain that, and does not prove it.
+    pub(crate) fn is_outage(self) -> bool {
+        self <= Rank::Visit && self != Rank::Space
+    }
+
     fn cause(self, message: String, remedy: impl Into<String>) -> Cause {
         Cause {
             message,
-            logs: Vec::new(),
+            log: None,
             remedy: remedy.into(),
             rank: self,
         }
@@ -148,11 +153,6 @@ fn full_disks(facts: &Facts<'_>) -> Vec<Cause> {
     }
     let units = facts.units();
     let states = Vec::from_iter(units.iter().flat_map(|unit| facts.states(unit)));
-    let rank = if facts.suspects().is_empty() {
-        Rank::Risk
-    } else {
-        Rank::Space
-    };
     for (machine, disk) in facts.lists.load.nearly_full_disks() {
         let has_files = ["/", "/var", "/var/lib"].contains(&disk.path.as_str())
             || facts
@@ -162,7 +162,7 @@ fn full_disks(facts: &Facts<'_>) -> Vec<Cause> {
         let is_used = has_files && states.iter().any(|state| state.machine_id == machine);
         if is_used && (is_full(disk.current) || disk.inodes_percent >= 100) {
             let (path, room) = (&disk.path, disk.room_text());
-            causes.push(rank.cause(
+            causes.push(Rank::Space.cause(
                 format!("The disk {path} of machine {machine:.8} is full: {room}"),
                 format!(
                     "Delete files there, or move the units with \"fleetctl drain {machine:.8}\"."
@@ -187,8 +187,8 @@ fn failed_deployment(facts: &Facts<'_>) -> Option<Cause> {
     Some(rank.cause(message, "Correct that, and run \"fleetctl apply\" again."))
 }
 
-/// Describes a fault in the programs of `services`, with their last errors and those of the services
-/// that they need. `message` may quote an error already.
+/// Describes a fault in the programs of `services`, with their last error, or else with that of a
+/// service that they need. `message` may quote an error already.
 fn of_programs<'a>(
     facts: &'a Facts<'_>,
     rank: Rank,
@@ -198,19 +198,20 @@ fn of_programs<'a>(
     let own = Vec::from_iter(services);
     let mut involved = Vec::from_iter(facts.with_needed(own.iter().copied()));
     involved.sort_by_key(|service| !own.contains(service));
-    let quote = |service: &&UnitName| {
+    let quote = involved.iter().find_map(|service| {
         let lines = Vec::from_iter(facts.logs.get(*service)?.iter().map(String::as_str));
-        let line = program_output::last_error(&lines)?;
-        // the message may have only the beginning of a long line
-        (!message.contains(&format!("{line:.60}"))).then(|| Quote {
+        Some(Quote {
             process: short_name(service).to_owned(),
-            line: line.to_owned(),
+            line: program_output::last_error(&lines)?.to_owned(),
         })
-    };
-    let logs = Vec::from_iter(involved.iter().filter_map(quote));
+    });
     let refuses_login = |text: &str| WRONG_PASSWORD.iter().any(|it| text.contains(it));
-    let is_locked_out = refuses_login(&message) || logs.iter().any(|it| refuses_login(&it.line));
-    let (set, process) = (facts.set(), own.first().map_or("", |it| short_name(it)));
+    let is_locked_out = refuses_login(&message) || quote.iter().any(|it| refuses_login(&it.line));
+    let set = facts.set();
+    let process = match &quote {
+        Some(quote) => &quote.process,
+        None => own.first().map_or("", |it| short_name(it)),
+    };
     let first = if is_locked_out && !set.is_empty() {
         format!(
             "Give the client its server's password: \"fleetctl credential set --set {set} NAME=VALUE\"."
@@ -219,7 +220,8 @@ fn of_programs<'a>(
         format!("Read more with \"fleetctl journal -n 100 {process}\".")
     };
     Cause {
-        logs,
+        // the message may have only the beginning of a long line
+        log: quote.filter(|it| !message.contains(&format!("{:.60}", it.line))),
         ..rank.cause(message, first + &way_back(facts).unwrap_or_default())
     }
 }

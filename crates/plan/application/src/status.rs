@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{
-    Deployment, DomainStatus, MachineUnitState, ProblemKind, Severity, Space, Volume,
+    Deployment, Disk, DomainStatus, MachineUnitState, ProblemKind, Severity, Space, Volume,
 };
 use model::resources::format_size;
 use model::run::Run;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use unitfile::UnitName;
 
 use crate::catalog::{Entry, short_name};
-use crate::causes::{self, Cause, Rank};
+use crate::causes::{self, Cause};
 use crate::facts::Facts;
 
 /// Whether an application works, and if not, why.
@@ -117,9 +117,9 @@ impl Facts<'_> {
                 && !unit.kind.is_job()
                 && (states.is_empty() || activities.any(model::Activity::is_transitional))
         };
-        match causes.first().map(|cause| cause.rank) {
+        match causes.first() {
             _ if self.is_stopped() => State::Stopped,
-            Some(rank) if rank <= Rank::Visit => State::Failing,
+            Some(_) if causes.iter().any(|cause| cause.rank.is_outage()) => State::Failing,
             Some(_) => State::Degraded,
             None if self.is_deploying() || self.units().into_iter().any(is_starting) => {
                 State::Changing
@@ -146,10 +146,14 @@ impl Facts<'_> {
     pub(crate) fn space(&self, volume: &Volume) -> Option<Space> {
         let mut machines = self.lists.load.machines.iter();
         let holder = machines.find(|machine| machine.machine_id == volume.machine_id)?;
-        let name = volume.name.rsplit(['/', ':']).next();
-        let mut disks = holder.disks.iter();
-        let own = disks.find(|disk| disk.volume.is_some() && disk.volume.as_deref() == name);
-        own.map(|disk| disk.current)
+        // the name of an image has only the letters and digits of the volume's last part
+        let last = volume.name.rsplit(['/', ':']).next()?.chars();
+        let stem = String::from_iter(last.filter(char::is_ascii_alphanumeric).take(32));
+        let is_similar = |disk: &&Disk| disk.volume.as_ref() == Some(&stem);
+        match Vec::from_iter(holder.disks.iter().filter(is_similar))[..] {
+            [only] => Some(only.current),
+            ref several => Some(several.iter().find(|it| it.path == volume.name)?.current),
+        }
     }
 
     /// The services, and then the jobs.
@@ -257,9 +261,7 @@ impl Status {
         }];
         if let Some(hour) = domain.traffic.as_ref().map(|traffic| traffic.last_hour) {
             let (failed, all) = (hour.server_errors, hour.requests);
-            parts.push(format!(
-                "{failed} of {all} requests failed in the last hour"
-            ));
+            parts.push(format!("{failed} of {all} failed in the last hour"));
         }
         if domain.url.starts_with("https:") && !has_expired {
             parts.push(format!("certificate {}", domain.certificate(now)));

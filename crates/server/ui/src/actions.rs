@@ -10,6 +10,7 @@ mod restart;
 pub(crate) mod scale;
 pub(crate) mod set;
 pub(crate) mod unit;
+pub(crate) mod variable;
 
 use api_types::v2::Proposal;
 use axum::http::StatusCode;
@@ -38,6 +39,8 @@ pub(crate) enum Action {
     Uncordon,
     Cancel,
     Backup,
+    /// `credential set --set`
+    Set,
 }
 
 impl Action {

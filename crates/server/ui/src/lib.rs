@@ -60,6 +60,10 @@ pub fn router() -> Router {
             "/sets/{name}/backup",
             get(actions::backup::propose).post(actions::backup::perform),
         )
+        .route(
+            "/sets/{name}/variable",
+            get(actions::variable::propose).post(actions::variable::perform),
+        )
         .route("/sets/{name}/journal", get(set::journal::get))
         .route("/sets/{name}/journal/follow", get(set::journal::follow))
         .route("/units", get(units::get))

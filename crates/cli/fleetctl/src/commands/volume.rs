@@ -4,6 +4,7 @@ mod acknowledge;
 mod adopt;
 mod backups;
 mod list;
+mod owners;
 mod remove;
 mod replace;
 mod restore;

@@ -132,7 +132,8 @@ fn of_state(
         Activity::Failed => ("has failed", state.reason()),
         Activity::Exited => ("has exited", state.reason()),
         Activity::Paused => ("is paused", state.reason()),
-        Activity::Stopped | Activity::DependencyStopped => ("was stopped", state.reason()),
+        Activity::Stopped => ("was stopped", ""),
+        Activity::DependencyStopped => ("was stopped", state.reason()),
         _ if !state.problem.is_empty() => ("has a problem", state.reason()),
         _ => return None,
     };

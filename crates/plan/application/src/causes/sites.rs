@@ -76,7 +76,10 @@ fn of_certificate(domain: &DomainStatus, now: u64) -> Option<Cause> {
         None if url.starts_with("https:") => (Rank::Front, format!("{host} has no certificate")),
         _ => (Rank::Risk, url.clone()),
     };
-    if !problem.is_empty() {
+    // the problem of an expired certificate that no CA renews only repeats that
+    if !problem.is_empty()
+        && (rank == Rank::Risk || domain.next_order.is_some() || domain.expires.is_none())
+    {
         message += &format!(": {problem}");
     }
     let remedy = match domain.next_order {

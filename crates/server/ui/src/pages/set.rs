@@ -3,6 +3,7 @@
 mod addresses;
 pub(crate) mod journal;
 mod status;
+mod variables;
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -101,6 +102,7 @@ async fn view(visit: Visit, name: String, parameters: Parameters) -> Result<Page
         (status::section(&status, &machines, *now))
         (addresses)
         (status::data(&visit, &status, &machines))
+        (variables::section(&visit, &name).await)
         (shown)
         section #units {
             div.heading {

@@ -12,7 +12,6 @@ use model::protocol::SET_ASIDE;
 use terminal::{confirm, format, output};
 
 use super::replace::replace_data;
-use crate::unit_argument::find_argument;
 
 /// Start a unit on older data, or on empty volumes
 #[derive(Debug, Args)]
@@ -52,7 +51,7 @@ Examples:
   fleetctl volume adopt --empty cache";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let unit = find_argument(client, &options.unit).await.name;
+    let unit = super::owners::exact(client, &options.unit, "volume adopt").await?;
     let adopted = adopt(client, &unit, options).await;
     adopted.with_context(|| format!("Unable to adopt the data of {unit}"))
 }

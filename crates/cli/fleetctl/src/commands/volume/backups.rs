@@ -9,9 +9,9 @@ use client::Client;
 use serde::Serialize;
 use terminal::{confirm, format, output, table};
 
+use super::owners::{exact, only_with_volumes, with_volumes};
 use crate::args::OutputFormat;
 use crate::json_result::JsonResult;
-use crate::unit_argument::{find_argument, find_arguments};
 use crate::{timestamp, volumes};
 
 /// Back up the volumes of units now
@@ -78,7 +78,7 @@ pub(super) async fn back_up(
     let (json, mut made) = (JsonResult::begin(options.output), Made::default());
     let outcome = async {
         let client = &client?;
-        for unit in find_arguments(client, &options.units).await {
+        for unit in with_volumes(client, &options.units).await? {
             let result = volumes::back_up(client, &unit.name).await?;
             output::print(&format::with_names(&result, false));
             if json.is_some() {
@@ -103,7 +103,7 @@ pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> 
             .await
             .context("Unable to list the backups");
     };
-    let unit = find_argument(client, unit).await.name;
+    let unit = only_with_volumes(client, unit).await?;
     let backups = fetch(client, &unit, "")
         .await
         .with_context(|| format!("Unable to list the backups of {unit}"))?;
@@ -143,7 +143,7 @@ async fn list_units(client: &Client, options: &List) -> anyhow::Result<()> {
 }
 
 pub(super) async fn verify(client: &Client, options: &Verify) -> anyhow::Result<()> {
-    let unit = find_argument(client, &options.unit).await.name;
+    let unit = only_with_volumes(client, &options.unit).await?;
     let action = VolumeAction::Verify {
         unit: unit.clone(),
         backup: options.backup.clone().unwrap_or_default(),
@@ -156,7 +156,7 @@ pub(super) async fn verify(client: &Client, options: &Verify) -> anyhow::Result<
 }
 
 pub(super) async fn remove(client: &Client, options: &Remove) -> anyhow::Result<()> {
-    let unit = find_argument(client, &options.unit).await.name;
+    let unit = exact(client, &options.unit, "volume remove-backups").await?;
     let failed = || format!("Unable to remove backups of {unit}");
     let selected = fetch(client, &unit, "")
         .await

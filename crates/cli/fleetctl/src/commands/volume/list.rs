@@ -11,7 +11,7 @@ use terminal::{output, table};
 
 use crate::args::OutputFormat;
 use crate::similar_units::require_unit;
-use crate::unit_argument::{UnitArgument, find_arguments, is_selected};
+use crate::unit_argument::{UnitArgument, is_selected};
 use crate::{timestamp, volumes};
 
 /// List the volumes with their machines, sizes, replicas and backups
@@ -30,7 +30,7 @@ pub(super) struct Options {
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let mut listed = volumes::list_with_sizes(client).await?;
-    let units = find_arguments(client, &options.units).await;
+    let units = super::owners::with_volumes(client, &options.units).await?;
     // a volume outlasts its unit
     let has_volume = |unit: &&UnitArgument| {
         let mut users = listed.volumes.iter().flat_map(|volume| &volume.units);

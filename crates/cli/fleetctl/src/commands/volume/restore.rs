@@ -20,7 +20,7 @@ use os::program::{NO_LIMIT, Run};
 use terminal::{confirm, output, warnings};
 
 use super::backups;
-use crate::unit_argument::{find_argument, whole_name};
+use crate::unit_argument::whole_name;
 use crate::{machines, timestamp, volumes};
 
 /// How many backups of each series are shown before a restore. A series is the backups that one
@@ -67,7 +67,7 @@ Examples:
   fleetctl volume restore --namespace staging db --from db.service";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let unit = find_argument(client, &options.unit).await.name;
+    let unit = super::owners::exact(client, &options.unit, "volume restore").await?;
     let result = restore(client, &unit, options).await;
     output::print(&result.with_context(|| format!("Unable to restore {unit}"))?);
     Ok(())

@@ -55,7 +55,7 @@ fn cause(cause: &Cause, state: State, machines: &MachineIndex) -> Markup {
     html! {
         div #cause .notice.(health(state).class()) {
             b { (machines.reason(&cause.message)) }
-            @for quote in &cause.logs { pre { (quote.process) ": " (excerpt(&quote.line)) } }
+            @if let Some(quote) = &cause.log { pre { (quote.process) ": " (excerpt(&quote.line)) } }
             p { (cause.remedy) }
         }
     }

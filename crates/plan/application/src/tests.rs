@@ -64,7 +64,8 @@ impl Player {
             }
             ["volume", name, unit, image, free] => {
                 let space = json!({"freeBytes": free.parse::<u64>().unwrap() << 20});
-                let volume = json!({"name": name, "units": [unit], "machineID": "m1", "state": "in-use"});
+                let volume =
+                    json!({"name": name, "units": [unit], "machineID": "m1", "state": "in-use"});
                 self.volumes.push(volume);
                 let disk = json!({"path": name, "volume": image, "current": space});
                 self.disks.push(disk);

@@ -17,6 +17,10 @@ has KEY "$value"
 fleetctl --cluster ../guest.json credential list --set shop | grep '^KEY.*command'
 fails fleetctl --cluster ../guest.json credential set --set shop KEY=guess
 
+# A change that fails the release is rolled back.
+fails fleetctl credential set --set shop SIZE=bad
+has SIZE 10
+
 # The directory is now an older copy. It restarts nothing.
 fails fleetctl --strict apply deploy/shop
 grep 'KEY.*stale-variable' ../said
@@ -24,12 +28,11 @@ fleetctl apply --dry-run deploy/shop
 fleetctl undo --set shop --to 1
 has KEY old
 
-# Simultaneous changes all count, and a failed change is rolled back.
+# Simultaneous changes all count.
 fleetctl credential set --set shop A=1 &
 fleetctl credential set --set shop B=2 &
 fleetctl credential delete --set shop KEY
 wait
-fails fleetctl credential set --set shop SIZE=bad
 
 # A release from the older copy keeps them.
 touch new-code

@@ -24,7 +24,7 @@ _fleetctl_kind() {
         restart:* | runs:* | status:* | top:* | undo:* | why:*) echo applications ;;
         volume:backup*:2 | volume:verify:2 | volume:list:*) echo applications ;;
         volume:restore:2 | volume:remove-backups:2 | volume:adopt:2) echo units ;;
-        credential:set:2 | credential:remove:*) echo credentials ;;
+        credential:set:2 | credential:delete:*) echo credentials ;;
         esac
         ;;
     esac

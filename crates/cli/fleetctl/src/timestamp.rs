@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
+const WEEKDAYS: [&str; 7] = ["Mon ", "Tue ", "Wed ", "Thu ", "Fri ", "Sat ", "Sun "];
+
 /// The present time in milliseconds since the Unix epoch.
 pub(crate) fn now() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
@@ -53,9 +55,16 @@ pub(crate) fn parse(text: &str, default_zone: &TimeZone) -> Option<u64> {
 }
 
 /// Parses the times of systemd.time(7) that depend on `now`: `2h`, `-2h`, `2 hours ago`, `now`,
-/// `yesterday`, `today 10:00` or `10:00`, and also `@SECONDS`. All times are in milliseconds since the
+/// `yesterday`, `today 10:00` or `10:00`, and also `@SECONDS` and `Tue 2027-01-05 1:00 UTC`. All times are in milliseconds since the
 /// Unix epoch.
 pub(crate) fn parse_relative(text: &str, now: u64, zone: &TimeZone) -> Option<u64> {
+    if let Some(text) = text.strip_suffix(" UTC") {
+        return parse_relative(text, now, &TimeZone::UTC);
+    }
+    let text = WEEKDAYS
+        .iter()
+        .find_map(|day| text.strip_prefix(day))
+        .unwrap_or(text);
     let span = text.strip_suffix(" ago").or(text.strip_prefix('-'));
     if let Some(seconds) = model::parse_time_span(span.unwrap_or(text)) {
         return Some(now.saturating_sub(seconds.saturating_mul(1_000)));
@@ -70,6 +79,9 @@ pub(crate) fn parse_relative(text: &str, now: u64, zone: &TimeZone) -> Option<u6
         ("yesterday", time) => (today.yesterday().ok()?, time),
         ("today", time) => (today, time),
         ("tomorrow", time) => (today.tomorrow().ok()?, time),
+        (day, time) if day.len() == "YYYY-MM-DD".len() && day.contains('-') => {
+            (day.parse().ok()?, time)
+        }
         _ => (today, text),
     };
     let padding = if time.find(':') == Some(1) { "0" } else { "" };
@@ -123,7 +135,8 @@ mod tests {
             ("@86400", Some("1970-01-02")),
             ("soon", None),
             ("today 25:00", None),
-            ("2026-11-28 10:00", None),
+            ("2026-11-28 10:00", Some("2026-11-28 08:00")),
+            ("Sat 2026-11-28 9:00:05 UTC", Some("2026-11-28 09:00:05")),
         ] {
             assert_eq!(
                 super::parse_relative(text, now, &zone),

@@ -128,6 +128,9 @@ pub(crate) async fn for_list(
 ) -> anyhow::Result<Vec<UnitArgument>> {
     let arguments = parse_arguments(client.namespace(), texts);
     note_on_terminal(client, &arguments).await;
+    if !wider::may_widen_list() {
+        return Ok(arguments);
+    }
     wider::widen_to_patterns(client, arguments).await
 }
 

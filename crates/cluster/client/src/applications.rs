@@ -132,7 +132,8 @@ impl Client {
         Ok(facts.judge())
     }
 
-    /// Returns the latest deployment of a set, and the last successful one with its units.
+    /// Returns the latest deployment of a set, and the last successful one with its units. A change
+    /// of variables counts as that only if no other is kept.
     ///
     /// # Errors
     /// If a request fails.
@@ -143,7 +144,8 @@ impl Client {
     ) -> Result<(Option<Deployment>, Option<Deployment>), ClientError> {
         // a set has no deployments if an earlier release has created its units
         let history = self.deployments(set).if_found().await?.unwrap_or_default();
-        let success = match history.iter().find(|it| it.state == Phase::Succeeded) {
+        let successes = history.iter().filter(|it| it.state == Phase::Succeeded);
+        let success = match successes.min_by_key(|it| it.only_variables) {
             Some(success) => Some(self.deployment(set, success.number).await?),
             None => None,
         };

@@ -127,7 +127,36 @@ impl Catalog {
             units.extend(self.serving(name, namespace).into_iter().map(|it| it.0));
             units.retain(|unit| unit.is_service() && fits(unit));
         }
-        let services = BTreeSet::from_iter(units.iter().map(|unit| &unit.service));
+        self.only_service(name, units.into_iter())
+    }
+
+    /// Resolves the argument of `exec`, for which any ending of a process's name will do: `shop-web`
+    /// stands for `my-shop-web`.
+    ///
+    /// # Errors
+    /// Several processes have the ending.
+    pub fn resolve_ending(
+        &self,
+        name: &str,
+        namespace: Option<&Namespace>,
+    ) -> Result<Option<Target>, Unclear> {
+        let processes = self.units().filter(|unit| {
+            let mut endings = unit
+                .endings()
+                .map(|it| qualified(it, unit.namespace.as_ref()));
+            unit.has_project
+                && unit.is_service()
+                && endings.any(|it| it == qualified(name, namespace))
+        });
+        self.only_service(name, processes)
+    }
+
+    fn only_service<'a>(
+        &self,
+        name: &str,
+        units: impl Iterator<Item = &'a Entry>,
+    ) -> Result<Option<Target>, Unclear> {
+        let services = BTreeSet::from_iter(units.map(|unit| &unit.service));
         let service = Unclear::choose(name, services, |it| short_name(it).to_owned())?;
         Ok(service.map(|service| self.target(Meaning::Service(service.clone()))))
     }
@@ -170,7 +199,7 @@ impl Catalog {
         let services = || self.units().filter(|unit| unit.is_service());
         let mut found = self.instances_named(name, namespace);
         if found.is_empty() {
-            let is_process = |unit: &&Entry| unit.endings().any(|ending| is_named(unit, ending));
+            let is_process = |unit: &&Entry| unit.process().is_some_and(|it| is_named(unit, it));
             found.extend(
                 services()
                     .filter(|unit| unit.has_project)
@@ -224,6 +253,11 @@ impl Entry {
     fn name_in_set(&self) -> Option<&str> {
         let rest = self.name.prefix().strip_prefix(&self.set)?;
         rest.strip_prefix('-').filter(|_| !self.set.is_empty())
+    }
+
+    /// As [`name_in_set`](Self::name_in_set), or else the last part of the name.
+    fn process(&self) -> Option<&str> {
+        self.name_in_set().or(self.endings().last())
     }
 
     /// `shop-web` and `web` for `my-shop-web@1.service`.

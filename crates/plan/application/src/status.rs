@@ -221,6 +221,21 @@ impl Facts<'_> {
                 "The deployment waits at its canaries; \"fleetctl promote {set}\" continues it."
             ));
         }
+        for unit in self.units() {
+            let mut states = self.states(unit).iter();
+            if let Some(state) = states.find(|it| it.is_ready() && it.restarts > 0) {
+                let (name, count, since) = (
+                    short_name(&unit.name),
+                    state.restarts,
+                    age(state.since, self.lists.now),
+                );
+                let crash = (!state.crash.is_empty()).then(|| format!(": {}", state.crash));
+                notes.push(format!(
+                    "{name} has restarted ({count} in all), last {since}{}",
+                    crash.unwrap_or_default()
+                ));
+            }
+        }
         let risks = self.problems().into_iter().filter(|problem| {
             problem.severity <= Severity::Limit
                 && matches!(problem.kind, ProblemKind::Failover | ProblemKind::Data)

@@ -218,6 +218,7 @@ fn new_deployment(request: &Request, number: u64, fingerprint: Hash) -> Deployme
         directory: origin.directory.clone(),
         atomic: request.atomic,
         canary: request.canary,
+        only_variables: request.only_variables,
         undoes: request.undoes,
         fingerprint,
         parts: 0,

@@ -43,6 +43,8 @@ pub struct Request {
     pub atomic: bool,
     /// Whether to pause when one instance of each changed template runs the new version.
     pub canary: bool,
+    /// Whether the request changes only variables.
+    pub only_variables: bool,
     /// Who asks, and why.
     pub origin: Origin,
     /// The earlier deployment to which the request returns.

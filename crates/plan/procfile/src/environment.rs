@@ -12,7 +12,8 @@ const FILE: &str = ".env";
 /// The values by name, each with its origin. Messages never quote a value.
 pub(crate) type Variables = BTreeMap<String, (Place, String)>;
 
-pub(crate) fn is_name(text: &str) -> bool {
+/// Whether a text can be the name of a variable.
+pub fn is_name(text: &str) -> bool {
     text.starts_with(|char: char| !char.is_ascii_digit())
         && text
             .chars()

@@ -32,8 +32,8 @@ use std::fmt;
 
 use model::domain::Domain;
 
-pub use environment::Dotenv;
 use environment::Variables;
+pub use environment::{Dotenv, is_name};
 use processes::Process;
 use runtime::Runtime;
 

@@ -16,7 +16,7 @@ pub(crate) fn lost_credentials(set: &str, content: &Content) -> Option<Warning> 
     (leaves_nothing && !lost.is_empty()).then(|| {
         WarningKind::LostCredential.says(format!(
             "the credentials of the set {set} are deleted: {}; a later apply needs their files in \
-             credentials/",
+             credentials/, and these lack the variables that were set by command",
             names(&lost)
         ))
     })

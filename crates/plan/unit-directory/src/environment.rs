@@ -225,7 +225,8 @@ fn new_value(name: &str, version: &str, text: &str) -> DeployedCredential {
 /// `aKeyQ==`. Its name is then a part of a secret.
 fn is_end_of_base64(name: &str, value: &str) -> bool {
     let has_mixed_case = name != name.to_uppercase() && name != name.to_lowercase();
-    has_mixed_case && value.trim_matches(['=', '"', '\'']).is_empty()
+    let has_only_padding = value.trim_matches(['=', '"', '\'']).is_empty();
+    has_only_padding && (has_mixed_case || value.contains('='))
 }
 
 /// Joins all names. [`model::text::names`] would leave some out.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::warning::{Warning, WarningKind};
 use deployment_plan::{Effect, Plan};
-use model::deployment::Action;
+use model::deployment::{Action, DeployedUnit};
 use model::text::shell_word;
 use model::{Cluster, Requirements};
 
@@ -23,7 +23,7 @@ pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<Warning>
     }
     let has = |action| plan.content.units.iter().any(|unit| unit.action == action);
     let lacks_units = has(Action::Remove) || has(Action::Keep);
-    let is_update = !lacks_units && keeps_domain(plan, cluster).unwrap_or(has(Action::Unchanged));
+    let is_update = !lacks_units && keeps_domain(plan, cluster).unwrap_or_else(|| keeps_unit(plan));
     (!is_update).then(|| {
         let set = shell_word(&plan.set);
         WarningKind::OtherDirectory.says(format!(
@@ -34,6 +34,19 @@ pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<Warning>
             latest.number
         ))
     })
+}
+
+/// Whether a unit is unchanged. If the set has a project, one of its processes must be: two projects
+/// may have the same cache or database.
+fn keeps_unit(plan: &Plan) -> bool {
+    let has_project = |unit: &&DeployedUnit| {
+        let file = plan.files.get(&unit.hash);
+        file.is_some_and(|file| model::files::project(file).is_some())
+    };
+    let units = || plan.content.units.iter();
+    let is_project = units().any(|unit| has_project(&unit));
+    let mut witnesses = units().filter(|unit| !is_project || has_project(unit));
+    witnesses.any(|unit| unit.action == Action::Unchanged)
 }
 
 /// Whether the set keeps one of its domains. `None` if it has none before or after the deployment.

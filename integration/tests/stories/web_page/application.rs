@@ -62,7 +62,7 @@ fn as_operator(cluster: &Cluster, browser: &Browser) -> Result<()> {
     browser.activate("Backup")?;
     browser.reloads_until(PAGE, "#data", " ago")?;
     wait_for_text(&["/var/lib/shop-db"], || {
-        cluster.fleetctl("volume backups shop")
+        cluster.fleetctl("volume backups shop-db")
     })
     .map(drop)
 }

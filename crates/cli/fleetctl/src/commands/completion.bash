@@ -15,12 +15,12 @@ _fleetctl_kind() {
     *:--set | promote:promote) echo sets ;;
     *:--machine | status:-m | journal:-m | exec:-m | list-units:-m) echo machines ;;
     journal:-u | journal:--unit | journal:-[fexr]*) echo applications ;;
-    *:--follow | *:--no-block | *:--full | *:--strict | *:-l | *:[!-]*)
+    *:--follow | *:--dry-run | *:--no-block | *:--full | *:--strict | *:-l | *:[!-]*)
         case $command:${words[1]-}:${#words[@]} in
         exec:*:1 | move:*:1 | scale:*:1) echo applications ;;
         move:*:2 | cordon:* | uncordon:* | drain:* | reboot:* | ssh:*:1) echo machines ;;
         stop:* | unload:* | destroy:* | load:* | start:*) echo units ;;
-        cat:* | events:* | history:* | journal:* | list-units:* | reload:*) echo applications ;;
+        cat:* | events:* | history:* | journal:* | list-unit*:* | reload:*) echo applications ;;
         restart:* | runs:* | status:* | top:* | undo:* | why:*) echo applications ;;
         volume:backup*:2 | volume:verify:2 | volume:list:*) echo applications ;;
         volume:restore:2 | volume:remove-backups:2 | volume:adopt:2) echo units ;;
@@ -36,10 +36,10 @@ _fleetctl_units() {
     kind=$(_fleetctl_kind "$3")
     [[ $2 == -* || -z $kind ]] && return
     for option in namespace cluster endpoint; do
-        [[ ${COMP_LINE-} =~ --${option}[\ =]+([^\ ]+)\  ]] && options+=("--$option=${BASH_REMATCH[1]}")
+        [[ ${COMP_LINE-} =~ --${option}[\ =]+([^\ ]+)\  ]] && options+=("--$option=${BASH_REMATCH[1]/#\~/$HOME}")
     done
     # only load and start take files too
-    [[ ${COMP_WORDS[1]} =~ ^(load|start)$ ]] || compopt +o default +o bashdefault 2>/dev/null
+    [[ " ${COMP_WORDS[*]} " =~ \ (load|start)\  ]] || compopt +o default +o bashdefault 2>/dev/null
     # bash passes only what follows the last @
     word=${word##*[[:space:]]}
     [[ $word == *"$2" ]] || word=$2

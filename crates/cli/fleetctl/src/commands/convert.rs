@@ -1,6 +1,7 @@
 //! `fleetctl convert SOURCE [DIRECTORY]`: writes units for an application that was made for another tool.
 
 mod compose_file;
+mod copied_secrets;
 mod dotenv;
 mod project;
 pub(crate) mod written;

@@ -145,7 +145,11 @@ async fn set(
     name: &GivenName,
     options: &CredentialSet,
 ) -> anyhow::Result<ExitCode> {
-    if let Some((variable, _)) = name.as_typed().split_once('=') {
+    let missing_file = options.file.iter().filter(|path| !path.exists());
+    let mut words = missing_file
+        .filter_map(|it| it.to_str())
+        .chain([name.as_typed()]);
+    if let Some((variable, _)) = words.find_map(|word| word.split_once('=')) {
         anyhow::bail!("Unable to set {variable}: add --set with the name of the variable's set");
     }
     let name = &name.qualified(client);

@@ -121,7 +121,8 @@ async fn wider_names(
     machines: &[MachineSummary],
 ) -> anyhow::Result<Vec<String>> {
     let mut typed = parse_arguments(client.namespace(), &options.units_or_machines);
-    typed.retain(|argument| !machines.iter().any(|it| has_name(it, &argument.text)));
+    let is_machine = |it: &UnitArgument| machines.iter().any(|other| has_name(other, &it.text));
+    typed.retain(|argument| wider::may_widen_list() && !is_machine(argument));
     let select = async |argument: &UnitArgument, target: &Target| {
         let query = [("unit", argument.name.clone()), ("lines", "1".to_owned())];
         let has_events = argument.has_valid_name() && !client.events(&query).await?.is_empty();

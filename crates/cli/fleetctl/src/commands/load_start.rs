@@ -128,6 +128,10 @@ async fn units_of(client: &Client, target: &Target) -> anyhow::Result<Vec<String
             let is_done = unit.kind.is_job() && unit.desired == DesiredState::Launched;
             services.contains(unit.service.as_str()) && !is_done
         });
+        ensure!(
+            !services.is_empty(),
+            "The deployments of set {set} have started no unit; name the units, or run \"fleetctl apply\""
+        );
     }
     Ok(units.iter().map(|unit| unit.name.to_string()).collect())
 }

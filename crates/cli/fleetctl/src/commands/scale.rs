@@ -45,6 +45,19 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let template = parse_template(client, &options.template).await?;
+    if crate::unit_argument::find_argument(client, &options.template)
+        .await
+        .name
+        != template.as_str()
+    {
+        let scaling =
+            unit_directory::scale(&template, options.count, &client.unit_summaries().await?);
+        ensure!(
+            scaling.is_ok_and(|it| it.remove.is_empty()),
+            "Removing instances needs the full name: \"fleetctl scale {template} {}\"",
+            options.count
+        );
+    }
     let patterns = [
         template.to_string(),
         template.as_str().replacen('@', "@*", 1),

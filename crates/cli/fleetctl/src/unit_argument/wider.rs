@@ -117,6 +117,12 @@ pub(crate) async fn widen_to_patterns(
     widen(client, arguments, async |_, target| Ok(patterns(target))).await
 }
 
+/// Whether a list may widen its arguments. In a pipe it does not: a script may take an empty list as
+/// proof that a unit does not exist, or pass the list to `destroy`.
+pub(crate) fn may_widen_list() -> bool {
+    std::io::IsTerminal::is_terminal(&std::io::stdout())
+}
+
 /// Selects all units of a target, including the instances that an update adds for a while.
 pub(crate) fn patterns(target: &Target) -> Vec<String> {
     let names = target.services().into_iter().map(ToString::to_string);
@@ -163,7 +169,14 @@ pub(crate) async fn find_service(
 /// It has several meanings.
 pub(crate) async fn find_any_copy(client: &Client, text: &str) -> Result<UnitArgument, Unclear> {
     let argument = find_argument(client, text).await;
-    let target = service(client, &argument, |unit| !unit.kind.is_job()).await?;
+    let mut target = None;
+    if let Some((catalog, _)) = unknown(client, std::slice::from_ref(&argument)).await {
+        let namespace = client.namespace().get();
+        target = match catalog.resolve_service(text, namespace, |unit| !unit.kind.is_job())? {
+            None => catalog.resolve_ending(text, namespace)?,
+            found => found,
+        };
+    }
     let copy = target.as_ref().map(|it| it.any_copy(text)).transpose()?;
     Ok(copy.flatten().map_or(argument.clone(), |it| {
         argument.for_sibling(it.name.as_str())

@@ -4,10 +4,10 @@
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use identity::UserFile;
+use flate2::read::GzDecoder;
+use identity::{JoinToken, UserFile};
 use model::volume::BACKUP_KEY;
 
 /// The bits that let the group and all other users read a file.
@@ -19,6 +19,12 @@ const START: u64 = 64 << 10;
 /// The number of hexadecimal digits in a key of the backups.
 const KEY_DIGITS: usize = 40;
 
+/// The output of `cluster token` is shorter than this.
+const MAX_TOKEN_FILE: usize = 2 << 10;
+
+/// The first bytes of a file of gzip.
+const GZIP: &[u8] = b"\x1f\x8b";
+
 /// A file that is never shipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OwnFile {
@@ -28,6 +34,8 @@ pub(crate) enum OwnFile {
     Backup,
     /// From `volume target`.
     BackupKey,
+    /// From `cluster token`.
+    JoinToken,
 }
 
 impl OwnFile {
@@ -46,9 +54,22 @@ impl OwnFile {
         let after_prefix = text
             .strip_prefix(BACKUP_KEY.as_bytes())
             .and_then(|rest| rest.strip_prefix(b"-"));
-        // Keys from before 1.7.0 have no prefix, and look like the ID of a commit.
-        if after_prefix.is_some_and(is_key) || (is_key(text) && was_made_private(path)?) {
+        if after_prefix.is_some_and(is_key) {
             return Ok(Some(OwnFile::BackupKey));
+        }
+        if start.starts_with(GZIP) {
+            // the input ends early, and a damaged file is the user's own
+            let mut inner = Vec::new();
+            _ = GzDecoder::new(start).take(START).read_to_end(&mut inner);
+            let is_backup = backup::is_backup(&inner, || File::open(path))?;
+            return Ok(is_backup.then_some(OwnFile::Backup));
+        }
+        let words = str::from_utf8(text)
+            .unwrap_or_default()
+            .split(['"', ' ', '\n']);
+        let mut tokens = words.filter(|word| word.contains('.'));
+        if text.len() < MAX_TOKEN_FILE && tokens.any(|word| word.parse::<JoinToken>().is_ok()) {
+            return Ok(Some(OwnFile::JoinToken));
         }
         if text.starts_with(b"{") && serde_json::from_slice::<UserFile>(text).is_ok() {
             return Ok(Some(OwnFile::UserFile));
@@ -64,13 +85,7 @@ impl fmt::Display for OwnFile {
             OwnFile::UserFile => "the login of a user of the cluster",
             OwnFile::Backup => "a backup of the cluster",
             OwnFile::BackupKey => "the key of the cluster's backups",
+            OwnFile::JoinToken => "a token for joining the cluster",
         })
     }
-}
-
-/// Whether only its owner may read a file, and its directory shows that the umask is not the cause.
-fn was_made_private(path: &Path) -> io::Result<bool> {
-    let is_private = |path: &Path| Ok(path.metadata()?.mode() & OTHERS_MAY_READ == 0);
-    let has_private_parent: io::Result<bool> = path.parent().map_or(Ok(false), is_private);
-    Ok(is_private(path)? && !has_private_parent?)
 }

@@ -209,7 +209,8 @@ impl Listing {
             bail!("{path} has the set-user-ID or set-group-ID bit; remove it with \"chmod ug-s\"");
         }
         limits::check_file(&path, found.len())?;
-        if found.mode() & OTHERS_MAY_READ == 0 {
+        let has_live_variables = path.ends_with("/production.env") || path.ends_with("/prod.env");
+        if found.mode() & OTHERS_MAY_READ == 0 || has_live_variables {
             self.private.push(path.clone());
         }
         self.files.push(ListedFile {

@@ -181,14 +181,19 @@ fn engine_ignores(rules: &str, path: &Path) -> Result<bool> {
         // and podman keeps a slash that follows a space.
         let has_braces = line.contains('{');
         let excludes_with_kept_slash = line.contains(" /") && !line.contains('!');
-        if has_braces || excludes_with_kept_slash {
+        if has_braces || excludes_with_kept_slash || line.contains("[!") {
             continue;
         }
         let line = line.trim();
-        let pattern = line
-            .trim_start_matches('!')
-            .trim_start_matches("./")
-            .trim_matches('/');
+        let mut parts = Vec::new();
+        for part in line.trim_start_matches('!').split('/') {
+            match part {
+                "" | "." => {}
+                ".." => _ = parts.pop(),
+                name => parts.push(name),
+            }
+        }
+        let pattern = parts.join("/");
         let mut rule = GitignoreBuilder::new(".");
         if rule.add_line(None, &format!("/{pattern}")).is_ok()
             && !pattern.is_empty()

@@ -196,6 +196,9 @@ pub struct Deployment {
     /// Whether it pauses at its canaries, and has not been promoted.
     #[serde(skip_serializing_if = "Not::not")]
     pub canary: bool,
+    /// Whether it changes only variables, and leaves stopped units stopped.
+    #[serde(rename = "onlyVariables", skip_serializing_if = "Not::not")]
+    pub only_variables: bool,
     /// The earlier deployment to which this one returns.
     #[serde(rename = "returnsTo", skip_serializing_if = "Option::is_none")]
     pub returns_to: Option<u64>,
@@ -334,6 +337,7 @@ impl Deployment {
             message: deployment.message.clone(),
             commit: deployment.commit.clone(),
             atomic: deployment.atomic,
+            only_variables: deployment.only_variables,
             canary: deployment.canary,
             returns_to: deployment.undoes,
             steps: deployment.steps.clone(),

@@ -148,6 +148,7 @@ impl WarningKind {
         Self::DataAtRisk,
         Self::DataLeftBehind,
         Self::FilesSecret,
+        Self::LostCredential,
         Self::LostLogin,
         Self::OtherDirectory,
         Self::OutsideNamespace,

@@ -123,6 +123,10 @@ pub struct Deployment {
     /// ends that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub canary: bool,
+    /// Whether it changes only variables. Its units keep their states, so it does not say which of
+    /// them should run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub only_variables: bool,
     /// The earlier deployment to which this one returns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub undoes: Option<u64>,

@@ -8,11 +8,11 @@ use api_types::v2::VariablesRequest;
 use api_types::warning::{Finding, Warning, WarningKind};
 use deployment_plan::{DesiredUnit, Origin, Request};
 use model::credentials::used_credentials;
-use model::deployment::SetRecord;
+use model::deployment::{Content, SetRecord};
 use model::limits::check_credential;
 use model::requirements::{CREDENTIAL_VERSION, SECTION};
 use model::text::{names, shell_word};
-use model::{Cluster, DesiredState, Kind, Namespace};
+use model::{Cluster, DesiredState, Kind, Namespace, Phase};
 use unitfile::{UnitFile, UnitName, UnitOption};
 
 use super::overrides::Overrides;
@@ -136,14 +136,20 @@ impl Environment {
         }
         origin.message = edit.message;
         let content = deployed.and_then(|deployment| cluster.deployment_content(deployment));
+        // the rollback of a failed change has left its jobs loaded, and they must judge this one too
+        let failed = record.and_then(SetRecord::latest);
+        let failed = failed.filter(|it| it.only_variables && it.phase == Phase::Failed);
+        let failed = failed.and_then(|deployment| cluster.deployment_content(deployment));
         let units = self.units.iter().filter_map(|(name, member)| {
             let mut state = cluster.units.get(name)?.desired;
-            // a job that was only started by hand must not run again
-            let planned = content.as_ref().and_then(|it| it.unit(name.as_str()));
-            if Kind::of(name, &member.file).is_job()
-                && planned.is_some_and(|planned| planned.state != DesiredState::Launched)
-            {
-                state = state.min(DesiredState::Loaded);
+            let planned =
+                |content: &Option<Content>| Some(content.as_ref()?.unit(name.as_str())?.state);
+            if Kind::of(name, &member.file).is_job() {
+                state = planned(&failed).unwrap_or(state);
+                // a job that was only started by hand must not run again
+                if planned(&content).is_some_and(|it| it != DesiredState::Launched) {
+                    state = state.min(DesiredState::Loaded);
+                }
             }
             let (file, state) = (with_versions(&member.file, versions), Some(state));
             Some((name.clone(), DesiredUnit { file, state }))
@@ -155,6 +161,7 @@ impl Environment {
             units: units.collect(),
             credentials: new.collect(),
             is_set_given: true,
+            only_variables: true,
             origin,
             ..Request::default()
         };
@@ -204,10 +211,11 @@ impl Environment {
     ) -> Result<&'a str, String> {
         let is_removal = request.remove.contains(name);
         if !is_name(name) {
-            return Err(format!(
-                "{name:?} is not the name of a variable; use letters, digits and \"_\", and begin \
-                 with no digit"
-            ));
+            // the text may be a value
+            return Err(
+                "a name is invalid; use letters, digits and \"_\", and begin with no digit"
+                    .to_owned(),
+            );
         }
         if is_removal && request.values.contains_key(name) {
             return Err(format!("{name} cannot be both set and removed"));
@@ -273,7 +281,7 @@ impl Environment {
             let index = files
                 .iter()
                 .rposition(|(used, _)| used.name == credential)?;
-            if member.sources.preferred.contains(name) {
+            if member.sources.preferred.contains(name) || member.sources.unset.contains(name) {
                 return Some((unit, "its unit file"));
             }
             let mut later = files[index + 1..].iter().map(|(used, _)| &*used.name);

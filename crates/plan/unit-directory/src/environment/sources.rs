@@ -21,6 +21,8 @@ pub(super) struct Sources {
     /// Those of `inline` that take precedence over the files. podman prefers a container's own
     /// options, whereas systemd prefers the files.
     pub(super) preferred: BTreeSet<String>,
+    /// The variables in `UnsetEnvironment=`.
+    pub(super) unset: BTreeSet<String>,
 }
 
 impl Sources {
@@ -43,6 +45,10 @@ impl Sources {
             let names = assignments.iter().filter_map(|word| assigned_name(word));
             sources.inline.extend(names);
         }
+        sources.unset = file
+            .values("Service", "UnsetEnvironment")
+            .flat_map(words)
+            .collect();
         if let Some(container) = Quadlet::of(file).filter(|it| it.kind() == QuadletKind::Container)
         {
             let paths = container.words("EnvironmentFile");
@@ -53,7 +59,16 @@ impl Sources {
                 (container.words("Environment"), container.words("Secret"));
             let names = assignments.iter().filter_map(|word| assigned_name(word));
             let secret_names = secrets.iter().filter_map(|word| secret_variable(word));
-            sources.preferred = names.chain(secret_names).collect();
+            let arguments = container
+                .words("PodmanArgs")
+                .join(" ")
+                .replace("--env=", "--env ");
+            let arguments = Vec::from_iter(arguments.split(' '));
+            let options = arguments
+                .windows(2)
+                .filter(|it| ["-e", "--env"].contains(&it[0]));
+            let in_arguments = options.filter_map(|it| assigned_name(it[1]));
+            sources.preferred = names.chain(secret_names).chain(in_arguments).collect();
             sources.inline.extend(sources.preferred.iter().cloned());
         }
         sources

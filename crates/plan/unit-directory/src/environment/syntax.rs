@@ -124,8 +124,8 @@ fn systemd_value(text: &str) -> (String, &str) {
     let mut is_bare = false;
     while let Some(c) = chars.next() {
         match c {
-            '\n' => break,
-            '\r' => {}
+            '\r' if chars.as_str().starts_with('\n') => {}
+            '\n' | '\r' => break,
             ' ' | '\t' if !is_bare => {}
             '"' | '\'' if !is_bare => {
                 read_quoted(c, &mut chars, &mut value);
@@ -177,6 +177,7 @@ mod tests {
             ("A=x\\\nB=1", "A<xB=1>", "A<x\\>B<1>"),
             ("A='\\' \"\\$\\n\"", "A<\\$\\n>", "A<'\\' \"\\$\\n\">"),
             ("A=it's #1\nexport B=1", "A<it's #1>", "A<it's #1>"),
+            ("A=1\rB=2", "A<1>B<2>", "A<1\rB=2>"),
             ("A=1\n A=2", "A<2>", "A<2>"),
         ] {
             assert_eq!(read(Systemd, text), systemd, "{text}");

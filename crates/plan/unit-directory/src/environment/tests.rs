@@ -7,6 +7,7 @@
 //! | `store NAME LINE; LINE` | stores a credential outside of any set |
 //! | `set [--credential=NAME] NAME=VALUE... -NAME...` | sets and removes variables |
 //! | `undo` | returns to the previous deployment |
+//! | `failed JOB`, `state UNIT` | lets the last deployment fail, which leaves its job loaded; prints a desired state |
 //! | `list`, `show CREDENTIAL` | prints the variables; the text of a credential |
 
 #![allow(clippy::unwrap_used)]
@@ -18,7 +19,7 @@ use api_types::v2::{ApplyRequest, Credential, VariablesRequest};
 use api_types::warning::{Warning, plain_verdict};
 use deployment_plan::{Effect, Origin, Request};
 use model::deployment::CredentialAction;
-use model::{Cluster, FileRecord, Phase, RecordChange, UnitRecord};
+use model::{Cluster, DesiredState, FileRecord, Phase, RecordChange, UnitRecord};
 
 use super::Environment;
 use crate::{
@@ -55,6 +56,18 @@ impl Player {
             ["apply", options @ ..] => return self.apply(options),
             ["set", words @ ..] => return self.edit(words),
             ["undo"] => return self.undo(),
+            ["failed", job] => {
+                let mut record = self.cluster.sets[SET].clone();
+                record.deployments[0].phase = Phase::Failed;
+                self.cluster
+                    .apply(RecordChange::Set(SET.into(), Some(record)));
+                let name = unitfile::UnitName::parse(job).unwrap();
+                let mut unit =
+                    UnitRecord::new(self.cluster.units[&name].hash, DesiredState::Loaded);
+                unit.set = Some(SET.into());
+                self.cluster.apply(RecordChange::Unit(name, Some(unit)));
+            }
+            ["state", unit] => return Ok(format!("{:?}\n", self.cluster.units[*unit].desired)),
             ["list"] => {
                 let variables = self.environment().variables().unwrap().into_iter();
                 return Ok(String::from_iter(variables.map(|it| {

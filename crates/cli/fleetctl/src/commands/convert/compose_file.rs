@@ -1,5 +1,6 @@
 //! `fleetctl convert FILE DIRECTORY`: writes Quadlets for a Compose file.
 
+use std::cell::RefCell;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
@@ -27,6 +28,7 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
     let project = Directory {
         path: file.with_file_name("."),
         uses_front,
+        variable_files: RefCell::default(),
     };
     super::note_unreadable(&project.path, &[".env"]);
     let conversion = compose::convert(&text, &name, &project)
@@ -39,6 +41,19 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
         written.with_context(|| format!("Error writing {}", path.display()))?;
         output::print(&format!("Wrote {}", path.display()));
     }
+    let mut sources = project.variable_files.take();
+    sources.extend(
+        conversion
+            .files
+            .iter()
+            .filter_map(|(path, content)| match content {
+                Output::Copy(source) if path.starts_with("credentials/") => {
+                    Some(project.path.join(source))
+                }
+                _ => None,
+            }),
+    );
+    super::copied_secrets::record(directory, &sources)?;
     for Problem { line, message } in &conversion.notes {
         output::eprint(&format!("{source}:{line}: note: {message}"));
     }
@@ -91,6 +106,8 @@ fn read_text(path: &Path) -> io::Result<String> {
 struct Directory {
     path: PathBuf,
     uses_front: bool,
+    /// The files that the conversion has read.
+    variable_files: RefCell<Vec<PathBuf>>,
 }
 
 impl Project for Directory {
@@ -103,6 +120,7 @@ impl Project for Directory {
     }
 
     fn read(&self, path: &str) -> Result<String, String> {
+        self.variable_files.borrow_mut().push(self.path.join(path));
         read_text(&self.path.join(path)).map_err(|error| error.to_string())
     }
 

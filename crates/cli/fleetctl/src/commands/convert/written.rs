@@ -31,6 +31,7 @@ pub(super) struct Written {
 
 /// Warns if the units in a directory were converted from files that have changed since.
 pub(crate) fn warn_if_outdated(directory: &Path) {
+    super::copied_secrets::warn_if_changed(directory);
     let sources = Written::open(directory).unwrap_or_default().sources;
     if let Some(project) = sources.keys().next().and_then(|path| path.parent()) {
         ProjectEnv::new(directory, project).warn_if_changed();

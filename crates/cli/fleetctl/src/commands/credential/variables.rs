@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api_types::v2::{Deployment, Plan, VariablesRequest};
+use api_types::warning::WarningKind;
 use clap::Args;
 use client::{Client, ClientError};
 use local_units::local_file::{self, stdin_name};
 use model::limits::CREDENTIAL;
-use procfile::Dotenv;
+use procfile::{Dotenv, is_name};
 use terminal::{output, table, warnings};
 use unit_directory::Unset;
 
@@ -130,19 +131,26 @@ fn read_values(options: &CredentialSet) -> Result<BTreeMap<String, String>> {
     let words: Option<Vec<&str>> = words.map(OsStr::to_str).collect();
     match words.context("An argument is not UTF-8; encode the value, for example in Base64")?[..] {
         [] => read_assignments(),
-        [name] if !name.contains('=') => {
+        [name] if is_name(name) => {
             let value = read_value(name, options.allow_empty)?;
             Ok(BTreeMap::from([(name.to_owned(), value)]))
         }
         ref words => {
-            let assignments = (1..).zip(words).map(|(number, word)| {
-                let (name, value) = word.split_once('=').with_context(|| {
+            let assignments =
+                (1..).zip(words).map(|(number, word)| {
+                    // Base64 ends in "=", and is a value without a name
+                    let is_base64 =
+                        word.len() > 20 && word.trim_end_matches('=').contains(char::is_lowercase);
+                    let is_assignment = |(name, value): &(&str, &str)| {
+                        is_name(name) && !(is_base64 && value.trim_matches('=').is_empty())
+                    };
+                    let (name, value) = word.split_once('=').filter(is_assignment).with_context(|| {
                     format!(
                         "Argument {number} is not NAME=VALUE; put a value with spaces in quotes"
                     )
                 })?;
-                Ok((name.to_owned(), value.to_owned()))
-            });
+                    Ok((name.to_owned(), value.to_owned()))
+                });
             assignments.collect()
         }
     }
@@ -163,7 +171,7 @@ fn read_value(name: &str, allow_empty: bool) -> Result<String> {
 }
 
 fn read_assignments() -> Result<BTreeMap<String, String>> {
-    let dotenv = Dotenv::parse(&read_stdin("NAME=VALUE lines")?);
+    let dotenv = Dotenv::parse(read_stdin("NAME=VALUE lines")?.trim_start_matches('\u{feff}'));
     if let Some(line) = dotenv.invalid_lines.first() {
         bail!("{}:{line}: {}", stdin_name(), Dotenv::EXPECTED);
     }
@@ -173,6 +181,11 @@ fn read_assignments() -> Result<BTreeMap<String, String>> {
         "No variable is given: {} has no line NAME=VALUE",
         stdin_name()
     );
+    for (name, _) in values.iter().filter(|(_, value)| value.contains("${")) {
+        warnings::warn(&WarningKind::VariableSyntax.says(format!(
+            "the ${{...}} in {name} stays as it is; only earlier lines of the input are put in"
+        )));
+    }
     Ok(values)
 }
 

@@ -12,6 +12,7 @@ use terminal::{confirm, format, output, table};
 use super::owners::{exact, only_with_volumes, with_volumes};
 use crate::args::OutputFormat;
 use crate::json_result::JsonResult;
+use crate::unit_argument::{find_argument, wider};
 use crate::{timestamp, volumes};
 
 /// Back up the volumes of units now
@@ -103,7 +104,11 @@ pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> 
             .await
             .context("Unable to list the backups");
     };
-    let unit = only_with_volumes(client, unit).await?;
+    let unit = if wider::may_widen_list() {
+        only_with_volumes(client, unit).await?
+    } else {
+        find_argument(client, unit).await.name
+    };
     let backups = fetch(client, &unit, "")
         .await
         .with_context(|| format!("Unable to list the backups of {unit}"))?;

@@ -259,7 +259,8 @@ impl Submission {
                 (plan.await?, Vec::new())
             }
             Source::Variables(request) => {
-                variables::plan(api, &self.set, request, origin, records, credentials).await?
+                let target = (&*self.set, &Reach::of(&self.caller));
+                variables::plan(api, target, request, origin, records, credentials).await?
             }
         };
         self.check_namespaces(&plan)?;
@@ -415,7 +416,7 @@ impl Submission {
     /// depend on a value.
     async fn read_values(&self, api: &Api, environment: &mut Environment) -> Result<(), ApiError> {
         if self.may_compare_values() {
-            variables::read_values(api, environment).await?;
+            variables::read_values(api, &Reach::of(&self.caller), environment).await?;
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ pub(crate) async fn list(
     let mut credentials = api.latest_credentials().await?;
     credentials.retain(|credential| reach.contains(&credential.name));
     let mut environment = Environment::new(&cluster, &set, &KnownCredentials::new(credentials));
-    read_values(&api, &mut environment).await?;
+    read_values(&api, &reach, &mut environment).await?;
     let variables = worker::decode(move || environment.variables()).await?;
     let unknown = || ApiError::not_found(&format!("the set {set:?} has no units"));
     Ok(Json::of(&variables.ok_or_else(unknown)?))
@@ -39,7 +39,7 @@ pub(crate) async fn list(
 /// the other is planned again.
 pub(super) async fn plan(
     api: &Api,
-    set: &str,
+    (set, reach): (&str, &Reach),
     request: &VariablesRequest,
     origin: Origin,
     cluster: Arc<Cluster>,
@@ -47,7 +47,7 @@ pub(super) async fn plan(
 ) -> Result<(Plan, Vec<CredentialValue>), ApiError> {
     releases::require(&cluster, VARIABLES, "a change of single variables")?;
     let mut environment = Environment::new(&cluster, set, &credentials);
-    read_values(api, &mut environment).await?;
+    read_values(api, reach, &mut environment).await?;
     let (request, records) = (request.clone(), Arc::clone(&cluster));
     let edit = move || (environment.edit(&request, &records), environment);
     let (edit, environment) = worker::decode(edit).await?;
@@ -58,9 +58,14 @@ pub(super) async fn plan(
     Ok((worker::decode(plan).await??, values))
 }
 
-/// Gives `environment` the values that it wants.
-pub(super) async fn read_values(api: &Api, environment: &mut Environment) -> Result<(), ApiError> {
-    let wanted = environment.take_wanted();
+/// Gives `environment` the values that it wants. A plan must not reveal those outside of `reach`.
+pub(super) async fn read_values(
+    api: &Api,
+    reach: &Reach,
+    environment: &mut Environment,
+) -> Result<(), ApiError> {
+    let mut wanted = environment.take_wanted();
+    wanted.retain(|(name, _)| reach.contains(name));
     // without a certificate, the cluster has no credentials
     if wanted.is_empty() || api.cluster.is_none() {
         return Ok(());

@@ -45,7 +45,11 @@ fn a_strict_cluster_keeps_its_data_and_its_keys() -> Result<()> {
             -d '{"files":[],"prune":true}'"#;
         ensure!(run(destroy)? == "409");
         ensure!(run("ls /opt/fleet/web/src")?.trim() == "index.html");
-        ensure!(run(&format!("{destroy} -H 'Fleet-Allow: data-left-behind'"))? == "200");
+        ensure!(
+            run(&format!(
+                "{destroy} -H 'Fleet-Allow: data-left-behind,lost-credential'"
+            ))? == "200"
+        );
 
         cluster.fleetctl("cluster strict disable")?;
         let output = run(&format!("{REMOVE_BOSS} 2>&1"))?;

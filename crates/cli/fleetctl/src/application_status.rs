@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context;
 use application::{Catalog, Cause, Meaning, State, Status, Target};
 use client::{CONCURRENT_REQUESTS, Client, Depth};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use model::domain::Domain;
 use model::escape;
 use model::text::age;
 use terminal::color::{self, Color};
@@ -18,6 +20,8 @@ use crate::args::OutputFormat;
 
 /// The exit code for an application that does not work, as that of `systemctl status` for a unit.
 const NOT_WORKING: u8 = 3;
+
+const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The width of the labels, with their gap.
 const LABEL_WIDTH: usize = 12;
@@ -43,7 +47,8 @@ pub(crate) async fn show(
     };
     let status = status.await;
     output::set_status_line("");
-    let status = status.with_context(failed)?;
+    let mut status = status.with_context(failed)?;
+    status.notes.extend(without_address(&status).await);
     match format {
         OutputFormat::Json => output::print_json(&status)?,
         OutputFormat::Text => print(&status, now),
@@ -53,6 +58,24 @@ pub(crate) async fn show(
     } else {
         NOT_WORKING
     })
+}
+
+/// Names the first domain that DNS does not resolve. The cluster visits a domain without DNS.
+async fn without_address(status: &Status) -> Option<String> {
+    let domains = status
+        .domains
+        .iter()
+        .filter_map(|it| Domain::parse(&it.url));
+    for domain in domains.filter(|it| !it.host().contains('*')).take(MAX_ROWS) {
+        let lookup = tokio::net::lookup_host((domain.host(), 0));
+        if !matches!(tokio::time::timeout(DNS_TIMEOUT, lookup).await, Ok(Ok(_))) {
+            return Some(format!(
+                "This computer finds no address for {} in DNS.",
+                domain.host()
+            ));
+        }
+    }
+    None
 }
 
 /// Prints a line for each set of the namespace.

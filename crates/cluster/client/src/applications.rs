@@ -1,5 +1,6 @@
 //! Gathers the answers from which the crate `application` resolves names and judges an application.
 
+use std::collections::BTreeSet;
 use std::future::IntoFuture;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use api_types::v2::{Deployment, JournalRequest, Recheck};
 use application::{Catalog, Facts, Lists, Status, Target};
 use futures_util::future::join_all;
 use model::Phase;
+use model::program_output::last_error;
 use tokio::time::timeout;
 use unitfile::UnitName;
 
@@ -20,6 +22,8 @@ const LOG_SECONDS: u64 = 60;
 const LOG_LINES: u64 = 300;
 /// How many services have their logs read. Each costs a journalctl on each of its machines.
 const MAX_LOGS: usize = 6;
+/// On how many machines the error of one service is searched.
+const MAX_MACHINES: usize = 3;
 
 /// How much a status asks of the machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,18 +165,33 @@ impl Client {
         let copies = lists.catalog.copies(service);
         let statuses = copies.filter_map(|unit| lists.statuses.get(unit.name.as_str()));
         let states = statuses.flat_map(|status| &status.states);
-        // One machine is enough, and the lines of several would tear the stack traces apart.
-        let Some(state) = states.min_by_key(|state| state.is_ready()) else {
-            return Ok(None);
-        };
+        let machines =
+            BTreeSet::from_iter(states.map(|state| (state.is_ready(), &state.machine_id)));
+        // Each machine is read by itself: the lines of several would tear the stack traces apart.
+        let mut lines = Vec::new();
+        for (_, machine) in machines.into_iter().take(MAX_MACHINES) {
+            lines.extend(self.log_on(machine, service, lists.now).await?);
+            if last_error(&Vec::from_iter(lines.iter().map(String::as_str))).is_some() {
+                break;
+            }
+        }
+        Ok(Some(lines))
+    }
+
+    async fn log_on(
+        &self,
+        machine: &str,
+        service: &UnitName,
+        now: u64,
+    ) -> Result<Vec<String>, ClientError> {
         let request = JournalRequest {
             units: vec![service.to_string()],
-            machines: vec![state.machine_id.clone()],
+            machines: vec![machine.to_owned()],
             lines: Some(LOG_LINES),
             fields: ["MESSAGE", "_PID"].map(str::to_owned).into(),
             ..JournalRequest::default()
         };
-        let since = Duration::from_secs(lists.now.saturating_sub(LOG_SECONDS));
+        let since = Duration::from_secs(now.saturating_sub(LOG_SECONDS));
         let (mut journal, mut lines) = (self.journal(request).await?, Vec::new());
         while let Some(JournalItem::Entry(line)) = journal.next_item().await? {
             let Some(entry) = JournalEntry::parse(&line) else {
@@ -192,7 +211,7 @@ impl Client {
                 );
             }
         }
-        Ok(Some(lines))
+        Ok(lines)
     }
 }
 

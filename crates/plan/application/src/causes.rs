@@ -13,7 +13,7 @@ use unitfile::UnitName;
 
 use crate::catalog::short_name;
 use crate::facts::Facts;
-pub(crate) use sites::fails;
+pub(crate) use sites::may_fail;
 
 /// A file system with less room counts as full. btrfs refuses writes before it reports none.
 const FULL_BYTES: u64 = 16 << 20;

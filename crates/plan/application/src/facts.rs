@@ -89,7 +89,7 @@ impl<'a> Facts<'a> {
             unit.is_service() && states.any(|it| it.activity().readiness() == Readiness::Down)
         };
         let down = self.units().into_iter().filter(is_down);
-        let failing = self.domains.iter().filter(|it| crate::causes::fails(it));
+        let failing = self.domains.iter().filter(|it| crate::causes::may_fail(it));
         let backends = failing.flat_map(|domain| self.backends(domain));
         self.with_needed(down.map(|unit| &unit.service).chain(backends))
     }

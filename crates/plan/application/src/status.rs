@@ -221,6 +221,16 @@ impl Facts<'_> {
                 "The deployment waits at its canaries; \"fleetctl promote {set}\" continues it."
             ));
         }
+        for domain in &self.domains {
+            if domain
+                .visit
+                .and_then(|visit| visit.status)
+                .is_some_and(|it| (300..400).contains(&it))
+            {
+                let url = &domain.url;
+                notes.push(format!("{url} redirects to an address that this cluster does not serve, and that is not checked."));
+            }
+        }
         for unit in self.units() {
             let mut states = self.states(unit).iter();
             if let Some(state) = states.find(|it| it.is_ready() && it.restarts > 0) {

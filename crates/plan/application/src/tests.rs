@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `unit NAME SET SECTION.OPTION=VALUE...` | adds a unit that runs on `m1`; the set `-` is none |
 //! | `deployed` | records the present units as the last successful deployment |
-//! | `stop NAME`, `destroy NAME` | as the commands |
+//! | `stop NAME`, `destroy NAME`, `prune NAME` | as the commands, and as `apply --prune` |
 //! | `is NAME ACTIVITY REASON` | sets what a unit does |
 //! | `visit STATUS` | sets what visitors of all domains get |
 //! | `log SERVICE LINE` | adds to the journal of a service |
@@ -51,6 +51,11 @@ impl Player {
                 let unit = self.units.get_mut(name).unwrap();
                 (unit["desiredState"], unit["running"]) = (json!("loaded"), json!(false));
                 unit["states"][0]["activity"] = json!("stopped");
+            }
+            ["prune", name] => {
+                self.units.get_mut(name).unwrap()["action"] = json!("remove");
+                self.play("deployed");
+                self.units.remove(name);
             }
             ["destroy", name] => _ = self.units.remove(name).unwrap(),
             ["is", name, activity, ref reason @ ..] => {
@@ -145,6 +150,7 @@ impl Player {
             );
             lines.push(format!("    {}", cause.remedy));
         }
+        lines.extend(status.notes.iter().map(|note| format!("  note: {note}")));
         lines.join("\n") + "\n"
     }
 }

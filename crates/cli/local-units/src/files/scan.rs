@@ -23,6 +23,15 @@ const SET_ID: u32 = 0o6000;
 /// The only executable bit that git keeps.
 const OWNER_MAY_EXECUTE: u32 = 0o100;
 
+/// The names of files that have secrets, as a rule.
+const WITH_SECRETS: [&str; 5] = [
+    "/.envrc",
+    "/.netrc",
+    "/.pgpass",
+    "/prod.env",
+    "/production.env",
+];
+
 /// The entries of a manifest, before the files are read.
 #[derive(Default)]
 struct Listing {
@@ -209,7 +218,7 @@ impl Listing {
             bail!("{path} has the set-user-ID or set-group-ID bit; remove it with \"chmod ug-s\"");
         }
         limits::check_file(&path, found.len())?;
-        let has_live_variables = path.ends_with("/production.env") || path.ends_with("/prod.env");
+        let has_live_variables = WITH_SECRETS.iter().any(|name| path.ends_with(name));
         if found.mode() & OTHERS_MAY_READ == 0 || has_live_variables {
             self.private.push(path.clone());
         }

@@ -49,6 +49,7 @@ pub(super) fn all_stopped(facts: &Facts<'_>) -> Option<Cause> {
 /// The units that the last successful deployment has launched.
 fn deployed<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = UnitName> + 'a {
     let units = facts.last_success.iter().flat_map(|it| &it.units);
+    let units = units.filter(|unit| !unit.action.known().is_some_and(|it| it.is_removal()));
     let launched = units.filter(|unit| unit.desired_state == DesiredState::Launched);
     launched.filter_map(|unit| UnitName::parse(&unit.name).ok())
 }

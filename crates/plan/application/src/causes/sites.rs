@@ -22,10 +22,15 @@ pub(super) fn causes(facts: &Facts<'_>) -> Vec<Cause> {
 }
 
 /// Whether visitors get an error. Other refusals, such as 404, are no fault: an API needs no front page.
-pub(crate) fn fails(domain: &DomainStatus) -> bool {
+fn fails(domain: &DomainStatus) -> bool {
     domain.visit.is_some_and(|visit| {
         visit.is_failure() || visit.status.is_some_and(|it| WRONG_HOST.contains(&it))
     })
+}
+
+/// Whether only the log can tell that a site works. Rails refuses an unknown host name with 403.
+pub(crate) fn may_fail(domain: &DomainStatus) -> bool {
+    fails(domain) || domain.visit.is_some_and(|visit| visit.status == Some(403))
 }
 
 pub(super) fn has_no_backend(domain: &DomainStatus) -> bool {
@@ -93,12 +98,17 @@ fn of_certificate(domain: &DomainStatus, now: u64) -> Option<Cause> {
 }
 
 fn of_visit(facts: &Facts<'_>, domain: &DomainStatus) -> Option<Cause> {
-    let visit = domain.visit.filter(|_| fails(domain))?;
+    let logs = facts
+        .backends(domain)
+        .into_iter()
+        .filter_map(|it| facts.logs.get(it));
+    let is_blocked = may_fail(domain) && logs.flatten().any(|line| line.contains("Blocked host"));
+    let visit = domain.visit.filter(|_| fails(domain) || is_blocked)?;
     let message = format!("Visitors of {} get {visit}", domain.url);
     let mut cause = of_programs(facts, Rank::Visit, message, facts.backends(domain));
     let hint = match visit.status {
         _ if visit.too_many_redirects => "Let the program trust the header X-Forwarded-Proto. ",
-        Some(status) if WRONG_HOST.contains(&status) => {
+        Some(status) if is_blocked || WRONG_HOST.contains(&status) => {
             "Add the domain to the hosts that the program accepts, such as ALLOWED_HOSTS. "
         }
         _ => "",

@@ -15,7 +15,7 @@ use crate::machine::Machine;
 use crate::network::LabNetwork;
 use crate::nspawn::Booting;
 use crate::record::{self, Record};
-use crate::release::{BARE, Release, WITH_COMPOSE, WITH_PODMAN};
+use crate::release::{BARE, Release, WITH_ADDONS, WITH_COMPOSE, WITH_PODMAN};
 use crate::{Uplink, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
@@ -106,6 +106,17 @@ impl Lab {
     pub fn with_podman(mut self) -> Result<Lab> {
         Release::create(WITH_PODMAN)?;
         self.record.release = Some(WITH_PODMAN.to_owned());
+        self.record.write()?;
+        Ok(self)
+    }
+
+    /// As [`with_podman`](Self::with_podman), and with Caddy, PostgreSQL and Redis.
+    ///
+    /// # Errors
+    /// The release cannot be created, or the record cannot be written.
+    pub fn with_addons(mut self) -> Result<Lab> {
+        Release::create(WITH_ADDONS)?;
+        self.record.release = Some(WITH_ADDONS.to_owned());
         self.record.write()?;
         Ok(self)
     }

@@ -14,8 +14,10 @@ use crate::shell;
 const REGISTRY_PORT: u16 = 5000;
 
 /// The machines' containers.conf. It turns off keyrings and the limit on processes, because the
-/// host gives the machines neither keyrings nor the cgroup controller `pids`.
-pub(crate) const CONFIGURATION: &str = "[containers]\nkeyring=false\npids_limit=0\n";
+/// host gives the machines neither keyrings nor the cgroup controller `pids`. The steps of a build
+/// would ask for higher resource limits than the host may allow.
+pub(crate) const CONFIGURATION: &str = "[containers]\nkeyring=false\npids_limit=0\n\
+    default_ulimits=[\"nofile=4096:4096\", \"nproc=8192:8192\"]\n";
 
 /// Lets the podman of a new machine run in the lab, and pull from its registry.
 pub(crate) fn configure(root: &Path, release: &Release) -> Result<()> {

@@ -21,6 +21,17 @@ pub(crate) const WITH_PODMAN: &str = "trixie-podman";
 const PODMAN_PACKAGES: &str = "podman,crun,netavark,aardvark-dns,catatonit,nftables,busybox-static,docker-registry,\
      rsync,restic,btrfs-progs,openssh-sftp-server";
 
+/// The release for converted projects: podman, and the servers that `fleetctl convert` adds.
+pub(crate) const WITH_ADDONS: &str = "trixie-addons";
+const ADDON_PACKAGES: &str =
+    "postgresql,redis-server,caddy,git,openssl,python3,curl,ca-certificates";
+
+/// The release that stands in for the images of Python and Node.js, with all packages that a written
+/// Dockerfile installs.
+pub(crate) const WITH_LANGUAGES: &str = "trixie-languages";
+const LANGUAGE_PACKAGES: &str =
+    "build-essential,ca-certificates,git,pkg-config,python3,python3-venv,python-is-python3,nodejs";
+
 /// The release with Docker and its Compose, and its further packages.
 pub(crate) const WITH_COMPOSE: &str = "trixie-docker";
 const COMPOSE_PACKAGES: &str = "docker.io,docker-cli,docker-compose,busybox-static";
@@ -105,6 +116,11 @@ impl Release {
         }
         let (suite, packages) = match codename {
             WITH_PODMAN => ("trixie", format!("{PACKAGES},{PODMAN_PACKAGES}")),
+            WITH_ADDONS => (
+                "trixie",
+                format!("{PACKAGES},{PODMAN_PACKAGES},{ADDON_PACKAGES}"),
+            ),
+            WITH_LANGUAGES => ("trixie", LANGUAGE_PACKAGES.to_owned()),
             WITH_COMPOSE => ("trixie", format!("{PACKAGES},{COMPOSE_PACKAGES}")),
             WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
             WITH_SELINUX => (
@@ -149,7 +165,9 @@ impl Release {
 
     /// Whether its machines run podman.
     pub(crate) fn has_podman(&self) -> bool {
-        *self == Self::named(WITH_PODMAN)
+        [WITH_PODMAN, WITH_ADDONS]
+            .iter()
+            .any(|name| *self == Self::named(name))
     }
 
     /// The path on the host of a file or directory of the release: `/usr`.

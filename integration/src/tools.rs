@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::release::home;
+use crate::release::{Release, WITH_LANGUAGES, home};
 use crate::{Machine, shell};
 
 /// Returns the directory with `restic` 0.18, the S3 server `minio` and its client `mc`.
@@ -48,6 +48,31 @@ pub fn vendored(packages: &[&str]) -> Result<PathBuf> {
     Ok(environment(&packages[0].replace("==", "-"), script, packages)?.join("vendor"))
 }
 
+/// Returns an archive of Debian with Python and Node.js, which stands in for their official images. The
+/// machines reach no registry, so it has these packages of npm or PyPI, and apt has no sources.
+///
+/// # Errors
+/// debootstrap, pip or npm fails.
+pub fn language_image(is_npm: bool, packages: &[&str]) -> Result<PathBuf> {
+    Release::create(WITH_LANGUAGES)?;
+    let download = if is_npm {
+        r#"npm install --prefix "$0/trial" --cache "$0/mirror" --ignore-scripts "$@""#
+    } else {
+        r#"/usr/bin/python3 -m venv "$0/trial"
+        "$0/trial/bin/pip" wheel --wheel-dir "$0/built" "$@"
+        "$0/trial/bin/pip" download --find-links "$0/built" --python-version 3.13 --only-binary :all: --dest "$0/mirror" "$@""#
+    };
+    let script = format!(
+        r#"{download}
+        chmod -R a+rwX "$0/mirror"
+        # debootstrap cannot resolve the dependencies of Debian's npm
+        npm install --global --prefix "$0/npm" npm@10
+        tar -cf "$0/image.tar" --exclude ./etc/apt/sources.list --exclude './dev/*' -C "$0/../{WITH_LANGUAGES}" . -C "$0" mirror npm"#
+    );
+    let name = format!("image-{}", packages[0].replace(['=', '@'], "-"));
+    Ok(environment(&name, &script, packages)?.join("image.tar"))
+}
+
 /// Returns the directory `name` in the lab's cache. If it does not have exactly these packages yet,
 /// first runs `script`, with the directory as `$0` and the packages as arguments.
 fn environment(name: &str, script: &str, packages: &[&str]) -> Result<PathBuf> {
@@ -66,6 +91,19 @@ fn environment(name: &str, script: &str, packages: &[&str]) -> Result<PathBuf> {
 }
 
 impl Machine {
+    /// Gives the machine's podman an image from [`language_image`].
+    ///
+    /// # Errors
+    /// The archive cannot be copied, or podman fails.
+    pub fn import_image(&self, archive: &Path, name: &str) -> Result<()> {
+        fs::copy(archive, self.root().join("var/tmp/image.tar"))?;
+        let script = r#"podman import --quiet -c 'ENV PATH=/npm/bin:/usr/local/bin:/usr/sbin:/usr/bin' \
+            -c 'ENV PIP_NO_INDEX=1' -c 'ENV PIP_FIND_LINKS=/mirror' \
+            -c 'ENV npm_config_offline=true' -c 'ENV npm_config_cache=/mirror' /var/tmp/image.tar "$0"
+            rm /var/tmp/image.tar"#;
+        self.read(["sh", "-ec", script, name]).map(drop)
+    }
+
     /// Copies a program or an environment of the host, and makes `link` point to it. The copy has the
     /// same path, because environments contain their own path.
     ///

@@ -66,6 +66,7 @@ mod placement;
 mod plain_systemd;
 mod postgres_ha;
 mod power_fencing;
+mod projects;
 mod provisioning;
 mod quadlets;
 mod readiness;

@@ -132,6 +132,9 @@ pub(crate) enum Command {
     Version(Ignored),
     #[command(hide = true)]
     FdForward(fd_forward::Options),
+    /// Build the image that another fleetctl sends; fleetd runs this
+    #[command(hide = true)]
+    BuildImage,
     Completion(completion::Options),
     #[command(hide = true)]
     Man(man::Options),
@@ -248,6 +251,10 @@ pub(crate) async fn run(
         Command::Cluster(options) => cluster::run(global, options, definition).await,
         Command::Version(_) => Ok(version::run()),
         Command::FdForward(options) => fd_forward::run(options).await,
+        Command::BuildImage => {
+            let served = local_units::quadlets::serve_build(&client().await?).await;
+            served.map(|()| ExitCode::SUCCESS)
+        }
         Command::Completion(options) => match options.list {
             Some(kind) => completion::list(&client().await?, kind).await,
             None => Ok(completion::run(options.shell, definition())),

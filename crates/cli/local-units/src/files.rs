@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
 //! | `excludes` | the files that `.fleetignore` keeps off the cluster |
+//! | `git_ignored` | the files that travel although git ignores them |
+//! | `assets` | adds the assets of the previous release |
 //! | `own_files` | Flotilla's own keys and backups, which are never shipped |
 //! | `warnings` | secrets among the files, and scripts that cannot run |
 //! | `mounts` | services whose mounts their machine would not see |
@@ -16,11 +18,13 @@
 //! | `changes` | how the files of two versions differ |
 //! | `download` | writes the files of a version to a directory |
 
+mod assets;
 mod changes;
 mod directory;
 mod download;
 
 mod excludes;
+pub(crate) mod git_ignored;
 mod mounts;
 mod own_files;
 mod python;
@@ -29,6 +33,7 @@ mod summary;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -91,6 +96,33 @@ impl LocalTree {
             sources,
             _copies: Vec::new(),
         }
+    }
+
+    /// The same files with further entries, whose contents the cluster has.
+    fn with_manifest(&self, manifest: Manifest) -> LocalTree {
+        LocalTree {
+            types: self.types.clone(),
+            private: self.private.clone(),
+            left_out: self.left_out.clone(),
+            _copies: self._copies.clone(),
+            ..LocalTree::new(manifest, self.sources.clone())
+        }
+    }
+
+    /// Whether a file that is to be sent contains these bytes.
+    pub(crate) fn contains(&self, bytes: &[u8]) -> std::io::Result<bool> {
+        let finder = memchr::memmem::Finder::new(bytes);
+        for path in self.sources.values() {
+            let (mut file, mut part) = (std::fs::File::open(path)?, Vec::new());
+            while file.by_ref().take(1 << 20).read_to_end(&mut part)? > 0 {
+                if finder.find(&part).is_some() {
+                    return Ok(true);
+                }
+                // the bytes may begin at the end of this part
+                part.drain(..part.len().saturating_sub(bytes.len()));
+            }
+        }
+        Ok(false)
     }
 
     /// Reads an image that is in `directory`.

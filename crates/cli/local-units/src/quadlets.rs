@@ -5,6 +5,7 @@
 //! | `generator` | what podman's generator on a machine says about them |
 //! | `images` | pins their images to digests |
 //! | `local_image` | reads an image from this computer's podman or Docker |
+//! | `building` | builds the image of a project |
 //! | `sending` | sends images from this computer |
 //! | `image_volumes` | the data that podman deletes with a container |
 //! | `converted` | volumes of `convert` that would hide the data of a relative directory |
@@ -38,6 +39,8 @@ use unitfile::UnitName;
 
 use crate::local_file;
 pub use arguments::{LocalQuadlets, find_service, pod_members, read_siblings};
+pub(crate) use building::SECTION as BUILD_SECTION;
+pub use building::on_machine::serve as serve_build;
 pub(crate) use generator::for_systemd;
 pub use images::Pulls;
 

@@ -300,6 +300,40 @@ pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<Strin
     Ok(text)
 }
 
+/// The lines in the syntax of `.env` among the variables of a project's containers.
+fn quoted_for_podman(files: &[SourceFile]) -> impl Iterator<Item = (&SourceFile, usize)> {
+    let containers = files
+        .iter()
+        .filter(|file| file.path.extension().is_some_and(|it| it == "container"));
+    let containers = containers
+        .flat_map(SourceFile::parse)
+        .filter(|it| model::files::project(it).is_some());
+    let read = |it: unitfile::UnitFile| {
+        Vec::from_iter(it.values("Container", "EnvironmentFile").map(str::to_owned))
+    };
+    let paths = BTreeSet::from_iter(containers.flat_map(read));
+    let is_read = move |file: &&SourceFile| matches!(&file.kind, FileKind::Credential(name) if paths.contains(&format!("%d/{name}")));
+    let is_quoted = |line: &str| {
+        let value = line
+            .split_once('=')
+            .filter(|_| !line.starts_with('#'))
+            .map_or("", |it| it.1.trim());
+        line.starts_with("export ")
+            || ['"', '\'']
+                .iter()
+                .any(|it| value.starts_with(*it) && value.ends_with(*it))
+    };
+    files.iter().filter(is_read).flat_map(move |file| {
+        let text = unitfile::decode_lossy(&file.content);
+        Vec::from_iter(
+            (1..)
+                .zip(text.lines())
+                .filter(|(_, line)| is_quoted(line))
+                .map(|(number, _)| (file, number)),
+        )
+    })
+}
+
 impl Substitution {
     /// Replaces the placeholders in a file, and collects the problems for [`Self::finish`].
     pub(crate) fn apply_to(&mut self, file: &mut SourceFile) {
@@ -377,6 +411,12 @@ impl Substitution {
                     directory.join(&file.path).display()
                 ));
             }
+        }
+        for (file, line) in quoted_for_podman(files) {
+            warnings.insert(format!(
+                "{}:{line}: podman takes \"export\" and quotes as they are; remove them",
+                directory.join(&file.path).display()
+            ));
         }
         for warning in warnings {
             warnings::warn(&WarningKind::VariableSyntax.says(warning));

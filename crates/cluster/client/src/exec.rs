@@ -12,12 +12,12 @@ use api_types::v2::exec::{
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{self, Incoming};
-use model::protocol::OPERATIONS;
+use model::protocol::{BUILDS, OPERATIONS};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
 use crate::client::percent_encode;
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, Request};
 
 /// A command on a machine. Dropping it ends the command.
 pub struct RunningCommand {
@@ -56,10 +56,30 @@ impl Client {
             .since(OPERATIONS)
             .query("machine", [machine_id])
             .slow();
+        RunningCommand::start(request, Frame::Start(start)).await
+    }
+
+    /// Starts the build of an image on the first of these machines that has podman.
+    ///
+    /// # Errors
+    /// If the request fails, or no machine can build.
+    #[boxed::future]
+    pub async fn build_image(&self, machine_ids: &[&str]) -> Result<RunningCommand, ClientError> {
+        let namespace = self.namespace().get().map(ToString::to_string);
+        let route = self.post::<()>("/quadlets/build").since(BUILDS).slow();
+        let request = route
+            .query("machine", machine_ids)
+            .query("namespace", namespace);
+        RunningCommand::start(request, Frame::Ping).await
+    }
+}
+
+impl RunningCommand {
+    async fn start(request: Request<()>, first: Frame) -> Result<RunningCommand, ClientError> {
         let (frames, queued) = mpsc::unbounded_channel();
         let window = Arc::new(Semaphore::new(INPUT_WINDOW));
         let input = CommandInput { frames, window };
-        input.send(Frame::Start(start));
+        input.send(first);
         let body = stream::unfold(queued, |mut queued| async {
             let frame = tokio::select! {
                 frame = queued.recv() => frame?,
@@ -73,9 +93,7 @@ impl Client {
             input,
         })
     }
-}
 
-impl RunningCommand {
     /// Returns the handle for its input.
     pub fn input(&self) -> CommandInput {
         self.input.clone()

@@ -98,6 +98,7 @@ pub(crate) const LONG_STORIES: Packages = &[
     "mariadb-client-core",
     "mariadb-server-core",
     "nmap",
+    "npm",
     "nscd",
     "rpm",
     "squashfs-tools",

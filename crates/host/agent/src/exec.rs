@@ -5,12 +5,14 @@
 //! | `service` | the unit file, which gives the command the context of its unit |
 //! | `command` | starts the service, follows it and removes it |
 //! | `streams` | the pipes or the terminal between fleetd and the command |
+//! | `build` | builds an image, with the same frames |
 //! | `relay` | passes the client's frames to the streams, and back |
 //!
 //! The service normally runs `fleetd run-task`, the *task*, which gets the command and its streams
 //! through a socket. If the unit's sandbox prevents that, a second service, called *confined*, runs
 //! the command through a shell instead.
 
+mod build;
 mod command;
 mod relay;
 mod service;
@@ -23,6 +25,7 @@ use std::sync::Arc;
 use agent_plan::Version;
 use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
+use model::Namespace;
 use os::program::{Peer, TaskSocket};
 use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
 use tokio::sync::mpsc::{Receiver, Sender};
@@ -59,6 +62,17 @@ pub trait Executor: Send + Sync {
         input: Receiver<Frame>,
         output: Sender<Frame>,
     ) -> BoxFuture<'static, Result<(), ExecError>>;
+
+    /// Starts the build of an image, with the cache of a namespace. It ends when `input` is closed.
+    ///
+    /// # Errors
+    /// The machine lacks fleetctl or memory.
+    fn build(
+        &self,
+        namespace: Option<&Namespace>,
+        input: Receiver<Frame>,
+        output: Sender<Frame>,
+    ) -> Result<(), ExecError>;
 }
 
 impl Executor for Agent {
@@ -108,6 +122,20 @@ impl Executor for Agent {
             });
             Ok(())
         })
+    }
+
+    fn build(
+        &self,
+        namespace: Option<&Namespace>,
+        input: Receiver<Frame>,
+        output: Sender<Frame>,
+    ) -> Result<(), ExecError> {
+        let (streams, process) = build::start(namespace).map_err(|error| ExecError::of(&error))?;
+        tracing::info!("building an image");
+        tokio::spawn(relay::relay(streams, input, output, |killed| {
+            build::wait(process, killed)
+        }));
+        Ok(())
     }
 }
 

@@ -12,7 +12,7 @@
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
 //! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions; the closed network; the table of the front |
 //! | 7 | 1.6.0 | replicas that have left before their holder; the writes that a failover may have lost; checks of sites; moves of units that share a volume without `VolumeMode=`; the table of the names; blue-green updates; options of sites; `NameCheck=` |
-//! | 8 | 1.7.0 | the servers of machines, and those that are superseded; `DomainBalance=strict-local`; changes of single variables; strict clusters |
+//! | 8 | 1.7.0 | the servers of machines, and those that are superseded; `DomainBalance=strict-local`; changes of single variables; strict clusters; builds on machines |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -197,6 +197,9 @@ pub const VARIABLES: u32 = 8;
 
 /// The protocol that has added strict clusters. Earlier releases would carry out what others refuse.
 pub const STRICT_CLUSTER: u32 = 8;
+
+/// The protocol that has added builds of images on machines.
+pub const BUILDS: u32 = 8;
 
 #[cfg(test)]
 mod tests {

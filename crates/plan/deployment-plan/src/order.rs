@@ -9,8 +9,8 @@
 //! - a service and the jobs that prepare it, such as a pod and its init containers,
 //! - services that are ordered both ways, as `db@1`, `setup` and `db@2` may be.
 //!
-//! Groups with new versions are withdrawn together if their units are tied, or get the same new
-//! value of a credential.
+//! Groups with new versions are withdrawn together if their units are tied, have the same `Project=`,
+//! or get the same new value of a credential.
 //!
 //! A unit is *tied* to the units in its `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` and
 //! `MachineOf=`.
@@ -232,10 +232,14 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
         .collect();
     // each user of a new value joins the group of its first user
     let mut first_users: BTreeMap<String, usize> = BTreeMap::new();
+    let mut first_processes: BTreeMap<&str, usize> = BTreeMap::new();
     for &(unit, group) in updated.values() {
         let Some(file) = files.get(&unit.hash) else {
             continue;
         };
+        if let Some(project) = model::files::project(file) {
+            graph.join(group, *first_processes.entry(project).or_insert(group));
+        }
         for credential in used_credentials(file) {
             if !new_values.contains(credential.name.as_str()) {
                 continue;

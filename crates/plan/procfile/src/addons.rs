@@ -92,7 +92,9 @@ impl Converter<'_> {
             if addon.suffix == PATRONI.suffix && self.options.postgres == Some(Postgres::Patroni) {
                 self.write_patroni(port);
             }
-            self.result.packages.extend(addon.packages);
+            self.result
+                .packages
+                .extend(addon.packages.iter().map(|it| (*it).to_owned()));
             if let Some((place, _)) = self.variables.remove(addon.variable) {
                 self.note(
                     place,

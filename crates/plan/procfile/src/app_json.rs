@@ -2,6 +2,7 @@
 //!
 //! `app.json` is the manifest of an application on Heroku or Dokku.
 
+use model::requirements::MAX_INSTANCES;
 use serde_json::Value;
 
 use crate::processes::{Check, Probe, Process};
@@ -120,7 +121,7 @@ impl Converter<'_> {
                 ("scripts", Value::Object(_)) => self.read_scripts(node),
                 ("buildpacks", _) => self.note(
                     node.place(),
-                    "buildpacks are not run; build before \"fleetctl apply\", or add a Dockerfile",
+                    "buildpacks are not run; a Dockerfile builds the project, and --dockerfile writes one",
                 ),
                 _ if WITHOUT_EFFECT.contains(&key) => {}
                 _ => self.report_key(key, node),
@@ -130,10 +131,20 @@ impl Converter<'_> {
     }
 
     fn report_key(&mut self, key: &str, node: Node<'_>) {
-        self.report(
+        self.leave_out(
             node.place(),
             format!("{key} is not converted; correct or remove it, or edit the units"),
         );
+    }
+
+    /// Names something without which the application still runs. Without `--dockerfile`, it is a
+    /// problem: scripts for 1.6.0 may rely on the exit code.
+    fn leave_out(&mut self, place: Place, message: String) {
+        if self.result.has_written_dockerfile {
+            self.note(place, message);
+        } else {
+            self.report(place, message);
+        }
     }
 
     /// Finds a process of the Procfile. Reports a problem at `node` if there is none.
@@ -154,7 +165,7 @@ impl Converter<'_> {
                 _ = self.options.postgres.get_or_insert(Postgres::Volume)
             }
             Some("heroku-redis" | "dokku-redis") => self.options.has_redis = true,
-            _ => self.report(
+            _ => self.leave_out(
                 node.place(),
                 format!("the add-on {plan} is not converted; put its address into the credential"),
             ),
@@ -212,6 +223,9 @@ impl Converter<'_> {
 
     /// Reads one entry of `env`, unless `.env` or an add-on provides the variable already.
     fn read_variable(&mut self, name: &str, node: Node<'_>) {
+        if node.value["generator"] == "secret" && environment::is_name(name) {
+            return self.generate_secret(name, node.place());
+        }
         let is_provided =
             self.variables.contains_key(name) || self.addons().any(|addon| addon.variable == name);
         if is_provided {
@@ -226,7 +240,6 @@ impl Converter<'_> {
             node.value
         };
         let value = match given {
-            _ if node.value["generator"] == "secret" => self.project.new_secret(),
             Value::String(text) => text.clone(),
             Value::Null if node.value["required"] == false => return,
             Value::Null => {
@@ -248,7 +261,7 @@ impl Converter<'_> {
         }
         for (key, item) in node.entries() {
             match (key, item.value.as_u64()) {
-                ("quantity", Some(count)) => {
+                ("quantity", Some(count)) if count <= MAX_INSTANCES.into() => {
                     if let Some(process) = self.process(name, node) {
                         process.instances = Some(count);
                     }

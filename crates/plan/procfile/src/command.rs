@@ -37,7 +37,7 @@ pub(crate) fn container_arguments(command: &str, port: u16) -> String {
 }
 
 /// Replaces each quoted or escaped byte: `a 'b;c'; d` becomes `a _____; d`.
-fn without_quoted_text(command: &str) -> String {
+pub(crate) fn without_quoted_text(command: &str) -> String {
     let (mut quote, mut is_escaped) = (None, false);
     let hide = |byte: u8| {
         match (byte, quote) {

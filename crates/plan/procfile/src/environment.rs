@@ -117,6 +117,33 @@ impl Converter<'_> {
         Ok(())
     }
 
+    /// Gives a variable a new secret. It wins over the value in `.env`, which is for development.
+    pub(crate) fn generate_secret(&mut self, name: &str, place: Place) {
+        let earlier = self
+            .variables
+            .insert(name.to_owned(), (place, self.project.new_secret()));
+        let is_new = self.options.earlier.units.is_empty();
+        if let Some((own, _)) = earlier.filter(|(own, _)| own.file == FILE && is_new) {
+            self.note(
+                own,
+                format!("{name} gets a generated secret in place of this value"),
+            );
+        }
+    }
+
+    /// With a written Dockerfile, leaves out the values that turn development on.
+    pub(crate) fn drop_development_values(&mut self) {
+        for (name, (place, value)) in self.variables.clone() {
+            if self.result.has_written_dockerfile
+                && place.file == FILE
+                && turns_development_on(&name, &value)
+            {
+                self.variables.remove(&name);
+                self.note(place, format!("{name} is for development, and is left out"));
+            }
+        }
+    }
+
     pub(crate) fn write_environment(&mut self) {
         let path = format!("credentials/{}.env", self.options.name);
         let mut text =
@@ -128,8 +155,9 @@ impl Converter<'_> {
         }
         for (name, (place, value)) in std::mem::take(&mut self.variables) {
             let is_local = value.contains("localhost") || value.contains("127.0.0.1");
-            let is_on = ["1", "true", "on", "yes"].contains(&value.to_lowercase().as_str());
-            if is_local || value == "development" || (name.ends_with("DEBUG") && is_on) {
+            let is_weak_secret =
+                place.file == FILE && name.contains("SECRET") && value.len() < MIN_SECRET_LENGTH;
+            if is_local || is_weak_secret || turns_development_on(&name, &value) {
                 self.note(
                     place,
                     format!("{name} looks like a value for development; check it in {path}"),
@@ -161,6 +189,35 @@ impl Converter<'_> {
         self.write(path, text);
     }
 }
+
+fn turns_development_on(name: &str, value: &str) -> bool {
+    let is_on = ["1", "true", "on", "yes"].contains(&value.to_lowercase().as_str());
+    value == "development" || (name.ends_with("DEBUG") && is_on)
+}
+
+/// Rewrites a credential that systemd has read, so that podman reads the same values. `None` if a
+/// line is not understood, or a value has several lines.
+pub fn for_podman(text: &str) -> Option<String> {
+    let line = |line: &str| {
+        let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with('#')) else {
+            return Some(format!("{line}\n"));
+        };
+        let plain = match value.trim().split_at_checked(1) {
+            Some(("\"", inner)) => {
+                let parts = inner.strip_suffix('"')?.split(r"\\");
+                Vec::from_iter(parts.map(|it| it.replace("\\\"", "\"").replace(r"\$", "$")))
+                    .join(r"\")
+            }
+            Some(("'", inner)) => inner.strip_suffix('\'')?.to_owned(),
+            _ => value.trim().to_owned(),
+        };
+        Some(format!("{name}={plain}\n"))
+    };
+    text.lines().map(line).collect()
+}
+
+/// A shorter secret was probably typed by a person.
+const MIN_SECRET_LENGTH: usize = 20;
 
 /// Stands for `\$` until the variables are expanded. No text file has this character.
 const ESCAPED_DOLLAR: char = '\0';

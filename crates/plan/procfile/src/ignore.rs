@@ -1,11 +1,11 @@
 //! Keeps secrets and uploads out of git, the image and the shipped files.
 
+use crate::recipe::SECOND_FILE;
 use crate::runtime::Runtime;
 use crate::{Converter, Problem, read};
 
-/// The files that list what stays out of an image. Which one counts depends on the engine.
-const IMAGE_IGNORE_FILES: [&str; 4] = [
-    ".dockerignore",
+/// The files beside `.dockerignore` that list what stays out of an image. Which one counts depends on the engine.
+const IMAGE_IGNORE_FILES: [&str; 3] = [
     ".containerignore",
     "Dockerfile.dockerignore",
     "Containerfile.containerignore",
@@ -25,11 +25,7 @@ const BUILD_OUTPUTS: [&str; 6] = [
 impl Converter<'_> {
     pub(crate) fn keep_secrets_out(&mut self) -> Result<(), Problem> {
         self.write(".gitignore".to_owned(), "/credentials/\n".to_owned());
-        let uploads = self
-            .options
-            .uploads
-            .clone()
-            .filter(|path| !path.starts_with('/'));
+        let uploads = self.uploads_in_project();
         let mut lines = Vec::from([".git", ".env", ".env.*"].map(str::to_owned));
         lines.extend(
             self.options
@@ -41,20 +37,28 @@ impl Converter<'_> {
         if self.project.has(".env") && self.project.has(".git") {
             self.add_lines(".gitignore", &[".env".to_owned()])?;
         }
-        if matches!(self.runtime, Runtime::Image(_)) {
-            for file in IMAGE_IGNORE_FILES {
-                // only `.dockerignore` is created if the project lacks it
-                if file == ".dockerignore" || self.project.has(file) {
-                    self.add_lines(file, &lines)?;
-                }
+        if let Runtime::Image(image) = &self.runtime {
+            // the project's own rules are for its own Dockerfile
+            let (main, others) = match image.file {
+                SECOND_FILE => ("Dockerfile.flotilla.dockerignore", &[][..]),
+                _ => (".dockerignore", &IMAGE_IGNORE_FILES[..]),
+            };
+            if self.result.has_written_dockerfile && !self.project.has(main) {
+                self.result
+                    .additions
+                    .insert(main.to_owned(), self.initial_dockerignore());
             }
-            return Ok(());
+            let present = Vec::from_iter(others.iter().filter(|file| self.project.has(file)));
+            return present
+                .into_iter()
+                .chain([&main])
+                .try_for_each(|file| self.add_lines(file, &lines));
         }
         if !self.project.has(FLEETIGNORE) {
             let first = self.initial_fleetignore()?;
             self.result.additions.insert(FLEETIGNORE.to_owned(), first);
         }
-        if let Some(path) = uploads {
+        for path in uploads {
             // the volume is mounted on this directory, so it must travel, even from a fresh clone
             self.result
                 .additions
@@ -85,6 +89,25 @@ impl Converter<'_> {
             .chain(BUILD_OUTPUTS);
         text.extend(built.map(|path| format!("!/{path}/\n!/{path}/**\n")));
         Ok(text + "\n__pycache__/\n/.venv/\n/venv/\n")
+    }
+
+    /// The beginning of a new `.dockerignore`: what git ignores. Its patterns are anchored at the top.
+    fn initial_dockerignore(&self) -> String {
+        let mut text =
+            "# The image gets all other files, and every user of the cluster can read it.\n"
+                .to_owned();
+        let rules = self.text(".gitignore") + "\n" + &self.text(".slugignore");
+        for rule in rules
+            .lines()
+            .map(str::trim)
+            .filter(|it| !it.is_empty() && !it.starts_with('#'))
+        {
+            let (negation, pattern) = rule.split_at(usize::from(rule.starts_with('!')));
+            let pattern = pattern.trim_end_matches('/');
+            let anchor = if pattern.contains('/') { "" } else { "**/" };
+            text += &format!("{negation}{anchor}{}\n", pattern.trim_start_matches('/'));
+        }
+        text + "**/node_modules\n**/__pycache__\n.venv\nvenv\n"
     }
 
     /// Appends the lines that a file of the project lacks.

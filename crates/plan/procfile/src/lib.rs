@@ -7,6 +7,11 @@
 //! | `app_json` | formation, health checks, cron, variables and add-ons |
 //! | `cron` | the schedules of cron, as calendar times of systemd |
 //! | `environment` | `.env`, and the credential that it becomes |
+//! | `migrations` | `migrate && serve`, which must not run twice at once |
+//! | `image`, `recipe`, `build` | reads a Dockerfile; writes one; the section `[X-Build]` |
+//! | `uploads` | the directories that become volumes |
+//! | `needs`, `advice` | what the image or the servers must have; what is not converted |
+//! | `merge` | keeps the user's edits in a file that is generated again |
 //! | `runtime` | how a command runs: in the image, or among the shipped files |
 //! | `units` | the units of the processes |
 //! | `addons`, `patroni` | PostgreSQL and Redis |
@@ -15,25 +20,36 @@
 //! The crate has no clock, no randomness and no I/O: a [`Project`] reads the files.
 
 mod addons;
+mod advice;
 mod app_json;
+mod build;
 mod command;
 mod cron;
 mod environment;
 mod ignore;
+mod image;
+mod merge;
+mod migrations;
+mod needs;
 mod patroni;
 mod processes;
+mod recipe;
 mod runtime;
 #[cfg(test)]
 mod tests;
 mod units;
+mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use model::domain::Domain;
 
+pub use build::secret_id;
 use environment::Variables;
-pub use environment::{Dotenv, is_name};
+pub use environment::{Dotenv, for_podman, is_name};
+pub use image::base_images;
+pub use merge::merge;
 use processes::Process;
 use runtime::Runtime;
 
@@ -52,6 +68,8 @@ pub trait Project {
     fn read(&self, path: &str) -> Result<Option<String>, String>;
     /// Whether a file or a directory exists.
     fn has(&self, path: &str) -> bool;
+    /// The sorted names in a directory; none if it does not exist.
+    fn list(&self, path: &str) -> Vec<String>;
     /// Returns a new password, which has only letters and digits.
     fn new_secret(&self) -> String;
 }
@@ -69,12 +87,54 @@ pub struct Options {
     pub engine: String,
     /// The domains of the process `web`.
     pub domains: Vec<Domain>,
-    /// The directory in which the application keeps files.
-    pub uploads: Option<String>,
+    /// The directories in which the application keeps files.
+    pub uploads: Vec<String>,
+    /// The directories whose files of the previous release stay available.
+    pub assets: Vec<String>,
+    /// Whether the application runs in an image.
+    pub dockerfile: Dockerfile,
+    /// The arguments of the build: `NAME=VALUE`, or `NAME` for a variable of the environment.
+    pub build_arguments: Vec<String>,
+    /// The secrets of the build, as for `podman build --secret`.
+    pub build_secrets: Vec<String>,
+    /// What earlier conversions have left.
+    pub earlier: Earlier,
     /// The application's PostgreSQL.
     pub postgres: Option<Postgres>,
     /// Whether the application gets a Redis.
     pub has_redis: bool,
+}
+
+/// Which Dockerfile builds the application.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Dockerfile {
+    /// The project's own. Without one, the files are shipped.
+    #[default]
+    IfPresent,
+    /// One that the conversion writes, unless it has done so before.
+    Write,
+    /// None: the files are shipped.
+    Ignore,
+}
+
+/// The result of earlier conversions into the same directory.
+#[derive(Debug, Clone, Default)]
+pub struct Earlier {
+    /// The present texts of the units, by the names of their files.
+    pub units: BTreeMap<String, String>,
+    /// Whether release 1.6.0 has made the first one. Its processes then keep their number, their
+    /// commands and their variables.
+    pub is_from_1_6: bool,
+    /// Whether one has written the project's Dockerfile.
+    pub has_written_dockerfile: bool,
+}
+
+impl Earlier {
+    /// The rest of each line that begins with `prefix`.
+    fn values<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        let lines = self.units.values().flat_map(|text| text.lines());
+        lines.filter_map(move |line| line.strip_prefix(prefix))
+    }
 }
 
 /// How PostgreSQL survives its machine.
@@ -139,7 +199,9 @@ pub struct Conversion {
     /// Text to append to files of the project, which need not exist.
     pub additions: BTreeMap<String, String>,
     /// The Debian packages that the servers need.
-    pub packages: BTreeSet<&'static str>,
+    pub packages: BTreeSet<String>,
+    /// Whether the Dockerfile is from this or an earlier conversion.
+    pub has_written_dockerfile: bool,
     /// What the files lack.
     pub problems: BTreeSet<Problem>,
     /// What works in another way than on Heroku.
@@ -153,6 +215,7 @@ struct Converter<'a> {
     runtime: Runtime,
     processes: BTreeMap<String, Process>,
     variables: Variables,
+    uploads: uploads::Uploads,
     result: Conversion,
 }
 
@@ -164,19 +227,26 @@ pub fn convert(project: &dyn Project, options: Options) -> Result<Conversion, Pr
     let mut converter = Converter {
         project,
         options,
-        runtime: Runtime::of(project)?,
+        runtime: Runtime::Files,
+        uploads: uploads::Uploads::new(),
         processes: BTreeMap::new(),
         variables: Variables::new(),
         result: Conversion::default(),
     };
     converter.read_procfile()?;
     converter.read_dotenv()?;
+    converter.choose_runtime()?;
+    converter.add_web()?;
+    converter.drop_development_values();
     converter.read_app_json()?;
-    converter.check_uploads()?;
+    converter.read_uploads()?;
     converter.write_addons();
+    converter.fit_to_image();
+    converter.separate_migrations();
+    converter.advise();
+    converter.name_needs();
     converter.write_environment();
     converter.write_processes();
-    converter.name_needs();
     converter.keep_secrets_out()?;
     Ok(converter.result)
 }
@@ -197,6 +267,12 @@ fn read(project: &dyn Project, file: &'static str) -> Result<Option<String>, Pro
 }
 
 impl Converter<'_> {
+    /// The text of a file that only gives hints; empty if it cannot be read.
+    fn text(&self, path: &str) -> String {
+        let text = self.project.read(path).ok().flatten();
+        text.unwrap_or_default().replace("\r\n", "\n")
+    }
+
     fn write(&mut self, path: String, text: String) {
         self.result.files.insert(path, text);
     }

@@ -1,5 +1,6 @@
 //! Reads the `Procfile`: one `NAME: COMMAND` on each line.
 
+use crate::migrations::is_migration;
 use crate::runtime::Runtime;
 use crate::{Converter, Place, Problem, RELEASE, WEB, read, safe_name};
 
@@ -8,11 +9,58 @@ const FILE: &str = "Procfile";
 /// By convention, these are for `heroku run`. They end at once without a terminal.
 const INTERACTIVE: [&str; 3] = ["console", "rake", "shell"];
 
+/// Heroku and Dokku start no process except `web` unasked, so a Procfile may have tasks that must
+/// run only on request. Their names begin with one of these, or have such a word.
+const TASKS: [&str; 16] = [
+    "backup",
+    "bootstrap",
+    "createdb",
+    "drop",
+    "fixtures",
+    "flush",
+    "init",
+    "initdb",
+    "load",
+    "migrate",
+    "migration",
+    "migrations",
+    "reset",
+    "seed",
+    "seeds",
+    "setup",
+];
+const TASK_COMMANDS: [&str; 6] = [
+    "db:seed",
+    "db:reset",
+    "db:drop",
+    "db:setup",
+    "loaddata",
+    "manage.py flush",
+];
+
+/// The names or commands of processes that work until they are stopped. Some end with success after
+/// a number of jobs, and expect a restart.
+const WORKERS: [&str; 13] = [
+    "beat", "bot", "celery", "clock", "consum", "cron", "job", "listen", "queue", "schedul",
+    "serve", "sidekiq", "work",
+];
+
+fn is_one_off(name: &str, command: &str) -> bool {
+    let is_task = name.split('-').any(|word| TASKS.contains(&word))
+        || TASK_COMMANDS.iter().any(|it| command.contains(it))
+        || (is_migration(command) && !command.contains(['&', ';']));
+    is_task && ![WEB, RELEASE].contains(&name) && !WORKERS.iter().any(|it| name.contains(it))
+}
+
 /// One kind of process of the application.
 #[derive(Debug, Default)]
 pub(crate) struct Process {
     /// A command of the shell; none for that of the image.
     pub(crate) command: Option<String>,
+    /// Its line in the Procfile.
+    pub(crate) place: Option<Place>,
+    /// Whether the command runs in place of the image's `ENTRYPOINT`.
+    pub(crate) skips_entrypoint: bool,
     pub(crate) instances: Option<u64>,
     /// The calendar times of a job.
     pub(crate) schedule: Vec<String>,
@@ -37,6 +85,14 @@ pub(crate) enum Probe {
 }
 
 impl Process {
+    /// Whether its name or its command shows that it is meant to keep running.
+    pub(crate) fn keeps_running(&self, name: &str) -> bool {
+        let command = self.command.as_deref().unwrap_or_default();
+        WORKERS
+            .iter()
+            .any(|it| name.contains(it) || command.contains(it))
+    }
+
     pub(crate) fn running(command: &str) -> Process {
         Process {
             command: Some(command.to_owned()),
@@ -53,20 +109,52 @@ impl Converter<'_> {
                 self.read_process(Place::new(FILE, number), line);
             }
         }
+        Ok(())
+    }
+
+    /// Adds the process `web` if the project needs it, and the Procfile has none.
+    pub(crate) fn add_web(&mut self) -> Result<(), Problem> {
         let wants_web = !self.options.domains.is_empty();
-        // if `web` is missing, an image runs its own command under that name
-        if matches!(self.runtime, Runtime::Image(_))
-            && (wants_web || self.processes.keys().all(|name| name == RELEASE))
-        {
-            self.processes.entry(WEB.to_owned()).or_default();
+        let is_idle = self.processes.keys().all(|name| name == RELEASE);
+        if self.processes.contains_key(WEB) || !(wants_web || is_idle) {
+            return Ok(());
         }
-        if self.processes.is_empty() || (wants_web && !self.processes.contains_key(WEB)) {
+        // an image runs its own command under that name
+        if matches!(&self.runtime, Runtime::Image(image) if Self::has_command(image)) {
+            self.processes.entry(WEB.to_owned()).or_default();
+        } else if let Some(command) = self.default_web() {
+            let place = Place::of_file(FILE);
+            self.note(
+                place,
+                format!("the project has no process web, which therefore runs \"{command}\""),
+            );
+            self.processes.insert(
+                WEB.to_owned(),
+                Process {
+                    place: Some(place),
+                    ..Process::running(&command)
+                },
+            );
+        } else if let Runtime::Image(image) = &self.runtime {
+            let message = "the image has no command; add CMD, or a line \"web:\" to the Procfile";
+            self.report(Place::of_file(image.file), message);
+            self.processes.entry(WEB.to_owned()).or_default();
+        } else if self.processes.is_empty() || wants_web {
             let missing = Place::of_file(FILE).says(
                 "the project has no process web; add a line such as \"web: gunicorn app:app\", or a Dockerfile",
             );
             return Err(self.result.problems.pop_first().unwrap_or(missing));
         }
         Ok(())
+    }
+
+    fn has_earlier_unit(&self, process: &str) -> bool {
+        let stem = format!("{}-{process}@.", self.options.name);
+        self.options
+            .earlier
+            .units
+            .keys()
+            .any(|file| file.starts_with(&stem))
     }
 
     fn read_process(&mut self, place: Place, line: &str) {
@@ -99,8 +187,17 @@ impl Converter<'_> {
                 place,
                 format!("{name} gets no unit; run \"fleetctl exec web {command}\""),
             );
+        } else if is_one_off(&name, command) && !self.has_earlier_unit(&name) {
+            self.note(
+                place,
+                format!("{name} looks like a task for one run, and gets no unit; run \"fleetctl exec web {command}\" when you need it, or call it release"),
+            );
         } else {
-            self.processes.insert(name, Process::running(command));
+            let process = Process {
+                place: Some(place),
+                ..Process::running(command)
+            };
+            self.processes.insert(name, process);
         }
     }
 }

@@ -1,28 +1,32 @@
 //! How the commands of an application run: in its image, or among its shipped files.
 
-use std::collections::BTreeMap;
-
-use model::files::check_path;
 use unitfile::quote_argument;
 
+use crate::Converter;
 use crate::command::container_arguments;
-use crate::{Converter, Place, Problem, Project, WEB, read};
+use crate::image::Image;
+use crate::processes::Process;
 
 /// Where a service finds the project.
-const APP: &str = "/opt/fleet/%N/app";
+pub(crate) const APP: &str = "/opt/fleet/%N/app";
 
 /// `$PORT` in an image without `EXPOSE`, as with Dokku.
-const DEFAULT_PORT: u16 = 5000;
+pub(crate) const DEFAULT_PORT: u16 = 5000;
+
+/// How long Heroku and Dokku wait after SIGTERM. systemd waits longer, and podman ten seconds.
+const STOP_SECONDS: u32 = 30;
 
 /// What a language needs if there is no image.
 pub(crate) struct Language {
     /// A project uses the language if it has one of these files.
     marks: &'static [&'static str],
-    packages: &'static [&'static str],
+    pub(crate) packages: &'static [&'static str],
     /// The directory with the dependencies or the program.
     pub(crate) built: &'static str,
+    /// The directory that only a build fills. Rails keeps other files in `vendor`.
+    pub(crate) proof: &'static str,
     /// The command that fills `built`.
-    build: &'static str,
+    pub(crate) build: &'static str,
     /// The directory with its programs.
     programs: &'static str,
     variables: &'static str,
@@ -39,6 +43,7 @@ const LANGUAGES: [Language; 5] = [
         ],
         packages: &["python3", "python-is-python3"],
         built: "vendor",
+        proof: "vendor",
         build: "/usr/bin/python3 -m pip install --target vendor -r requirements.txt",
         programs: "vendor/bin",
         variables: "PYTHONPATH=/opt/fleet/%N/app:/opt/fleet/%N/app/vendor PYTHONUNBUFFERED=1 FORWARDED_ALLOW_IPS=*",
@@ -47,6 +52,7 @@ const LANGUAGES: [Language; 5] = [
         marks: &["package.json"],
         packages: &["nodejs", "npm"],
         built: "node_modules",
+        proof: "node_modules",
         build: "npm ci && npm run build --if-present",
         programs: "node_modules/.bin",
         variables: "NODE_ENV=production",
@@ -55,6 +61,7 @@ const LANGUAGES: [Language; 5] = [
         marks: &["Gemfile"],
         packages: &["ruby", "ruby-bundler"],
         built: "vendor",
+        proof: "vendor/bundle",
         build: "BUNDLE_PATH=vendor/bundle bundle install",
         programs: "bin",
         variables: "BUNDLE_PATH=vendor/bundle RACK_ENV=production RAILS_ENV=production RAILS_LOG_TO_STDOUT=1",
@@ -63,6 +70,7 @@ const LANGUAGES: [Language; 5] = [
         marks: &["composer.json"],
         packages: &["php-cli"],
         built: "vendor",
+        proof: "vendor/composer",
         build: "composer install --no-dev",
         programs: "vendor/bin",
         variables: "",
@@ -71,6 +79,7 @@ const LANGUAGES: [Language; 5] = [
         marks: &["go.mod"],
         packages: &[],
         built: "bin",
+        proof: "bin",
         build: "CGO_ENABLED=0 GOOS=linux go build -o bin/ ./...",
         programs: "bin",
         variables: "",
@@ -78,80 +87,17 @@ const LANGUAGES: [Language; 5] = [
 ];
 
 pub(crate) enum Runtime {
-    Image(Image),
+    Image(Box<Image>),
     Files,
 }
 
-/// What the last stage of a Dockerfile says.
-#[derive(Clone, Default)]
-pub(crate) struct Image {
-    port: Option<u16>,
-    directory: String,
-    /// The lines `VOLUME`.
-    volumes: Vec<(Place, String)>,
-}
-
 impl Runtime {
-    pub(crate) fn of(project: &dyn Project) -> Result<Runtime, Problem> {
-        for file in ["Containerfile", "Dockerfile"] {
-            if let Some(text) = read(project, file)? {
-                return Ok(Runtime::Image(Image::of(file, &text)));
-            }
-        }
-        Ok(Runtime::Files)
-    }
-
     /// The port that the project expects in `$PORT`.
     pub(crate) fn port(&self) -> u16 {
         match self {
             Runtime::Image(image) => image.port.unwrap_or(DEFAULT_PORT),
             Runtime::Files => DEFAULT_PORT,
         }
-    }
-}
-
-impl Image {
-    /// Reads a Dockerfile. `image` describes the stage that is being read, `stage` is its name, and
-    /// `stages` has the finished ones by name.
-    fn of(file: &'static str, text: &str) -> Image {
-        let (mut stages, mut stage, mut image) = (BTreeMap::new(), None, Image::default());
-        let mut variables = BTreeMap::new();
-        for (number, line) in (1..).zip(text.lines()) {
-            let mut words = line
-                .split_whitespace()
-                .filter(|word| !word.starts_with("--"));
-            let (keyword, first) = (
-                words.next().unwrap_or_default(),
-                words.next().unwrap_or_default().trim_matches('"'),
-            );
-            match keyword.to_uppercase().as_str() {
-                "FROM" => {
-                    // `FROM BASE AS NAME`: save the finished stage, and inherit from `BASE` if that
-                    // is an earlier stage
-                    stages.insert(stage, image);
-                    stage = words.nth(1);
-                    image = stages.get(&Some(first)).cloned().unwrap_or_default();
-                }
-                "ARG" | "ENV" if first.contains('=') => {
-                    variables.extend(words.chain([first]).filter_map(|word| word.split_once('=')))
-                }
-                "ENV" => variables.extend(words.next().map(|value| (first, value))),
-                "EXPOSE" => {
-                    let word = first.trim_end_matches("/tcp");
-                    let value = variables
-                        .get(word.trim_matches(['$', '{', '}']))
-                        .unwrap_or(&word);
-                    image.port = image.port.or(value.trim_matches('"').parse().ok());
-                }
-                "WORKDIR" if first.starts_with('/') => image.directory = first.to_owned(),
-                "WORKDIR" => image.directory += &format!("/{first}"),
-                "VOLUME" => image
-                    .volumes
-                    .push((Place::new(file, number), line.to_owned())),
-                _ => {}
-            }
-        }
-        image
     }
 }
 
@@ -166,118 +112,22 @@ impl Converter<'_> {
         })
     }
 
-    /// Checks the directory of the uploads, and gives it its plain spelling.
-    pub(crate) fn check_uploads(&mut self) -> Result<(), Problem> {
-        let Some(typed) = &self.options.uploads else {
-            return Ok(());
+    /// The lines that run a process. They begin with a section, and end within `[Service]`. `dyno` is
+    /// the name by which applications recognize Heroku and Dokku.
+    pub(crate) fn execution(&self, process: &Process, dyno: &str, listens: bool) -> Vec<String> {
+        let mut lines = match &self.runtime {
+            Runtime::Image(_) => self.in_container(process, listens),
+            Runtime::Files => {
+                self.on_machine(process.command.as_deref().unwrap_or_default(), listens)
+            }
         };
-        let (path, place) = (
-            typed
-                .trim_start_matches("./")
-                .trim_end_matches('/')
-                .to_owned(),
-            Place::of_file("--uploads"),
-        );
-        let is_plain = path
-            .chars()
-            .all(|char| char.is_alphanumeric() || "/._-".contains(char));
-        let expected = match (&self.runtime, path.strip_prefix('/')) {
-            (_, inner) if !is_plain || check_path(inner.unwrap_or(&path)).is_err() => {
-                Some("a directory without special characters, such as media")
-            }
-            (Runtime::Files, Some(_)) => Some("a directory relative to the project, such as media"),
-            (Runtime::Image(image), None)
-                if image.directory.is_empty() || image.directory.contains('$') =>
-            {
-                Some(
-                    "the whole path in the container, such as /app/media, because the Dockerfile has no plain WORKDIR",
-                )
-            }
-            _ => None,
-        };
-        if let Some(expected) = expected {
-            return Err(place.says(format!("expected {expected}")));
+        if !self.options.earlier.is_from_1_6 || self.result.has_written_dockerfile {
+            lines.insert(lines.len() - 1, format!("Environment=DYNO={dyno}"));
         }
-        if !path.starts_with('/') && self.project.has(&path) {
-            let copy = format!(
-                "tar -c {path} | fleetctl exec {}-web tar -x",
-                self.options.name
-            );
-            self.note(
-                place,
-                format!("{path} starts empty in the cluster; to copy its files, run \"{copy}\""),
-            );
-        }
-        self.options.uploads = Some(path);
-        Ok(())
-    }
-
-    /// Lists the packages that the servers need, and adds notes about what the user must still do,
-    /// such as the build that a buildpack would have run.
-    pub(crate) fn name_needs(&mut self) {
-        match &self.runtime {
-            Runtime::Image(image) => {
-                let image = image.clone();
-                self.name_needs_of_image(&image);
-            }
-            Runtime::Files => self.name_needs_of_files(),
-        }
-    }
-
-    fn name_needs_of_image(&mut self, image: &Image) {
-        self.result.packages.extend(["podman", "catatonit"]);
-        if image.port.is_none() && self.processes.contains_key(WEB) {
-            let message = format!(
-                "no EXPOSE names a port, so web must listen at $PORT, which is {DEFAULT_PORT}"
-            );
-            self.result
-                .notes
-                .extend([Place::of_file("Dockerfile").says(message)]);
-        }
-        let is_kept = |line: &str| {
-            self.options
-                .uploads
-                .as_ref()
-                .is_some_and(|path| line.contains(path))
-        };
-        let lost = image.volumes.iter().filter(|(_, line)| !is_kept(line));
-        let message = "each restart empties this VOLUME; to keep its data, name it in --uploads";
-        self.result
-            .notes
-            .extend(lost.map(|(place, _)| place.says(message)));
-    }
-
-    fn name_needs_of_files(&mut self) {
-        let below_app = self
-            .variables
-            .iter()
-            .filter(|(_, (_, value))| value.starts_with("/app/"));
-        self.result
-            .notes
-            .extend(below_app.map(|(name, (place, _))| {
-                place.says(format!(
-                    "{name}: the project is not at /app; write /proc/self/cwd in its place"
-                ))
-            }));
-        for (mark, language) in Vec::from_iter(self.languages()) {
-            self.result.packages.extend(language.packages);
-            if !self.project.has(language.built) {
-                let build = language.build;
-                self.note(Place::of_file(mark), format!("the servers need these dependencies; install them there, or ship them: {build}"));
-            }
-        }
-    }
-
-    /// The lines that run a command. They begin with a section, and end within `[Service]`.
-    pub(crate) fn execution(&self, command: Option<&str>, listens: bool) -> Vec<String> {
-        match &self.runtime {
-            Runtime::Image(image) => self.in_container(image, command, listens),
-            Runtime::Files => self.on_machine(command.unwrap_or_default(), listens),
-        }
+        lines
     }
 
     fn on_machine(&self, command: &str, listens: bool) -> Vec<String> {
-        let name = &self.options.name;
         let port = if listens {
             "/usr/bin/env PORT=${PORT_HTTP} "
         } else {
@@ -303,18 +153,21 @@ impl Converter<'_> {
                 .map(|name| format!("LoadCredential={name}\nEnvironmentFile=%d/{name}")),
         );
         lines.push("SyslogIdentifier=%N".to_owned());
-        lines.push(match &self.options.uploads {
-            None => "DynamicUser=yes".to_owned(),
+        let mounts = self.uploads.iter().map(|(path, volume)| {
+            format!("StateDirectory={volume}\nStateDirectoryMode=0700\nBindPaths=/var/lib/{volume}:{APP}/{path}")
+        });
+        lines.push(match Vec::from_iter(mounts).join("\n") {
+            mounts if mounts.is_empty() => "DynamicUser=yes".to_owned(),
             // a dynamic user could not write through a further mount of its directory
-            Some(path) => format!(
-                "User=www-data\nProtectSystem=strict\nPrivateTmp=yes\nNoNewPrivileges=yes\n\
-                 StateDirectory={name}-uploads\nStateDirectoryMode=0700\nBindPaths=/var/lib/{name}-uploads:{APP}/{path}"
+            mounts => format!(
+                "User=www-data\nProtectSystem=strict\nPrivateTmp=yes\nNoNewPrivileges=yes\n{mounts}"
             ),
         });
         lines
     }
 
-    fn in_container(&self, image: &Image, command: Option<&str>, listens: bool) -> Vec<String> {
+    fn in_container(&self, process: &Process, listens: bool) -> Vec<String> {
+        let command = process.command.as_deref();
         let (name, port) = (&self.options.name, self.runtime.port());
         let mut lines = vec![format!("[Container]\nImage=localhost/{name}:latest")];
         lines.extend(command.map(|command| format!("Exec={}", container_arguments(command, port))));
@@ -327,14 +180,17 @@ impl Converter<'_> {
             self.credentials()
                 .map(|name| format!("EnvironmentFile=%d/{name}")),
         );
-        if let Some(path) = &self.options.uploads {
-            let parent = if path.starts_with('/') {
-                String::new()
-            } else {
-                format!("{}/", image.directory.trim_end_matches('/'))
-            };
-            lines.push(format!("Volume={name}-uploads:{parent}{path}:U,z"));
-        }
+        lines.extend(
+            self.uploads
+                .iter()
+                .map(|(path, volume)| format!("Volume={volume}:{path}:U,z")),
+        );
+        lines.push(format!("PodmanArgs=--stop-timeout={STOP_SECONDS}"));
+        lines.extend(
+            process
+                .skips_entrypoint
+                .then(|| "PodmanArgs=--entrypoint=".to_owned()),
+        );
         lines.push(
             "# As process 1, many programs would ignore SIGTERM.\nRunInit=true\n\n[Service]"
                 .to_owned(),

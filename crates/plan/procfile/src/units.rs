@@ -40,12 +40,14 @@ impl Converter<'_> {
             };
             let sections = [
                 self.unit_section(name, kind),
-                self.service_section(process, kind),
+                self.service_section(name, process, kind),
                 self.fleet_section(process, kind),
+                self.build_section(kind == Kind::Web),
             ];
+            let sections = sections.iter().filter(|lines| !lines.is_empty());
             files.push((
                 format!("{stem}.{suffix}"),
-                sections.map(|lines| lines.join("\n")).join("\n\n") + "\n",
+                Vec::from_iter(sections.map(|lines| lines.join("\n"))).join("\n\n") + "\n",
             ));
             if kind == Kind::Scheduled {
                 let times = String::from_iter(
@@ -83,9 +85,19 @@ impl Converter<'_> {
         lines
     }
 
-    fn service_section(&self, process: &Process, kind: Kind) -> Vec<String> {
-        let mut lines = self.execution(process.command.as_deref(), kind == Kind::Web);
+    fn service_section(&self, name: &str, process: &Process, kind: Kind) -> Vec<String> {
+        let dyno = match kind {
+            Kind::Web | Kind::Worker => format!("{name}.%i"),
+            Kind::Release | Kind::Scheduled => format!("{name}.1"),
+        };
+        let mut lines = self.execution(process, &dyno, kind == Kind::Web);
         lines.push(match kind {
+            Kind::Worker if !process.keeps_running(name) && !self.options.earlier.is_from_1_6 => {
+                format!(
+                    "# If the command succeeds, it is not repeated.\n{}",
+                    RESTARTS.replace("always", "on-failure")
+                )
+            }
             Kind::Web | Kind::Worker => RESTARTS.to_owned(),
             Kind::Release | Kind::Scheduled => "Type=oneshot".to_owned(),
         });
@@ -102,7 +114,7 @@ impl Converter<'_> {
             lines.extend(self.instance_options(process, kind));
             lines.extend(self.health_check(process, kind));
         }
-        if options.uploads.is_some() {
+        if !self.uploads.is_empty() {
             lines.push(format!("{SHARED_VOLUME}\nVolumeBackup=daily"));
         }
         lines
@@ -111,7 +123,7 @@ impl Converter<'_> {
     /// The options that place, expose and update the instances of a process that keeps running.
     fn instance_options(&self, process: &Process, kind: Kind) -> Vec<String> {
         // with uploads, all instances share one machine, so a second one would fail with the first
-        let can_spread = self.options.uploads.is_none();
+        let can_spread = self.uploads.is_empty();
         let default = if kind == Kind::Web && can_spread {
             WEB_INSTANCES
         } else {

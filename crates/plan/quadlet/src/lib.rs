@@ -65,6 +65,6 @@ pub use model::quadlet::{Mount, MountSource, PodmanVersion, QuadletKind, Quadlet
 pub use model::volume::DATA_DIRECTORY;
 pub use names::NameServers;
 pub use pin::with_pinned_image;
-pub use sent::{IMAGE_DIRECTORY, SentImage};
+pub use sent::{BUILDS_DIRECTORY, IMAGE_DIRECTORY, SentImage};
 pub use source::{DEPENDENCIES, NETWORK_MODES, Quadlet};
 pub use uses::Used;

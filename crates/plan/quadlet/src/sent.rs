@@ -14,6 +14,10 @@ use crate::{Quadlet, with_pinned_image};
 /// The one directory of the manifest. Its first file is the configuration; the layers follow in their order.
 pub const IMAGE_DIRECTORY: &str = "image";
 
+/// Has a machine's storages of podman for builds, one for each namespace. It is on the disk that the
+/// administrator has chosen for images.
+pub const BUILDS_DIRECTORY: &str = "/var/lib/containers/fleet-builds";
+
 const REPOSITORY: &str = "localhost/fleet-image:";
 
 /// An image that the cluster has.

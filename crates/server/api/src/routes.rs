@@ -164,6 +164,8 @@ fn v2() -> Vec<Route> {
         POST "/quadlets/check" Viewer Open => v2::quadlets::check as check_quadlets;
         /// pulls the image of a Quadlet: `{"unit":"web.service","text":"..."}`; repeat it with the answer's `machineID` while that has `progress`, until it has `image` or `error`
         POST "/quadlets/image" Operator Filtered => v2::quadlets::image as pull_image;
+        /// builds an image on the first `machine=` that has podman; only for fleetctl
+        POST "/quadlets/build" Operator Filtered => v2::build::post as build_image;
         /// the paths that the image of a Quadlet declares as volumes, if a machine has it; the same body
         POST "/quadlets/image-volumes" Operator Open => v2::quadlets::image_volumes as list_image_volumes;
         /// units that machines run and the records do not have

@@ -29,8 +29,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Of a project, it reads Procfile, Dockerfile, app.json and .env. A second run keeps the files that
-you have edited or deleted, and all credentials.
+Of a project, it reads Procfile, Dockerfile, app.json and .env. Without a Dockerfile, nothing builds
+the project; --dockerfile writes one. A second run keeps your edits, and all credentials.
 
 A Compose file becomes Quadlets in a new directory. Its variables come from the environment and from
 .env beside it. Secrets, env_file and variables that look like passwords become files in
@@ -40,7 +40,7 @@ What cannot be converted is named with its line. The rest is written, and the ex
 point out where the result behaves differently. The cluster is not contacted.
 
 Examples:
-  fleetctl convert shop --domain shop.example.com --postgres --uploads media
+  fleetctl convert shop --dockerfile --domain shop.example.com --postgres --uploads media
   fleetctl apply shop/deploy/shop
   fleetctl convert compose.yaml paperless";
 
@@ -58,7 +58,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let source_name = source.display();
     ensure!(
         options.project == project::Options::default(),
-        "{source_name} is no directory; --domain, --uploads, --postgres and --redis are for the directory of a project"
+        "{source_name} is no directory; options such as --domain and --postgres are for the directory of a project"
     );
     let Some(directory) = directory else {
         let message = format!(

@@ -14,9 +14,10 @@ use identity::{Authority, KeyPair, Subject, UserFile};
 
 use crate::support::isolated_command;
 
-/// The commands that use no cluster.
-const OFFLINE: [&str; 9] = [
+/// The commands that use no cluster, or that only fleetd runs.
+const OFFLINE: [&str; 10] = [
     "",
+    "build-image",
     "cluster",
     "completion",
     "convert",

@@ -69,7 +69,13 @@ impl DirectoryFiles {
             if check_named_paths(&name, &paths).is_ok() {
                 shipped_paths.extend(paths.iter().map(|path| parent.join(path)));
                 trees.keep_stored(client, &root.join(&parent), &file).await;
-                let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file));
+                let tree = match (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file))
+                {
+                    Some(Ok(tree)) => {
+                        Some(Ok(super::assets::keep(client, &name, &file, tree).await))
+                    }
+                    other => other,
+                };
                 found.units.insert(name, UnitFiles { file, tree });
             }
         }

@@ -8,7 +8,7 @@ use ignore::gitignore::Gitignore;
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
 
-const FILE_NAME: &str = ".fleetignore";
+pub(super) const FILE_NAME: &str = ".fleetignore";
 
 /// The rules of a directory and of those below it. Each file is read once.
 pub(crate) struct Excludes {
@@ -24,12 +24,25 @@ impl Excludes {
         }
     }
 
-    /// Whether a path that begins with the top directory is excluded. The nearest file with a matching
-    /// rule decides.
+    /// Whether a path that begins with the top directory is excluded.
     ///
     /// # Errors
     /// A file with rules is invalid, or cannot be read: what it excludes must not travel by mistake.
     pub(crate) fn excludes(&mut self, path: &Path, is_directory: bool) -> anyhow::Result<bool> {
+        Ok(self.verdict(path, is_directory)? == Some(true))
+    }
+
+    /// Whether a rule with `!` names a file or one of its directories.
+    pub(super) fn is_asked_for(&mut self, file: &Path) -> bool {
+        let mut paths = file.ancestors().enumerate();
+        paths.any(|(index, path)| {
+            self.verdict(path, index > 0)
+                .is_ok_and(|it| it == Some(false))
+        })
+    }
+
+    /// What the nearest file with a matching rule says.
+    fn verdict(&mut self, path: &Path, is_directory: bool) -> anyhow::Result<Option<bool>> {
         for directory in path
             .ancestors()
             .skip(1)
@@ -42,10 +55,10 @@ impl Excludes {
             let inner = path.strip_prefix(directory).unwrap_or(path);
             let found = self.by_directory[directory].matched(inner, is_directory);
             if !found.is_none() {
-                return Ok(found.is_ignore());
+                return Ok(Some(found.is_ignore()));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }
 

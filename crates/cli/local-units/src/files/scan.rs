@@ -167,7 +167,14 @@ impl Listing {
             let is_private = [&units, &credentials].contains(&&source)
                 || [".git", ".env"].iter().any(|name| source.ends_with(name));
             Ok(is_private || excludes.excludes(&source, is_directory)?)
-        })
+        })?;
+        let unasked = self
+            .files
+            .iter()
+            .filter(|file| !excludes.is_asked_for(&file.source));
+        let paths = unasked.filter_map(|file| file.source.strip_prefix(&project).ok()?.to_str());
+        super::git_ignored::warn(&project, paths, super::excludes::FILE_NAME);
+        Ok(())
     }
 
     /// Adds a file, or a directory with all that it contains and that is not excluded.

@@ -4,24 +4,29 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use api_types::warning::WarningKind;
-use client::{Client, TransferError};
+use client::{Client, ClientError, TransferError};
 use model::content::Digest;
+use model::protocol::BUILDS;
 use quadlet::{Quadlet, SentImage};
 use terminal::format::short_id;
 use terminal::{output, warnings};
 use tokio::time::timeout;
-use unitfile::{UnitFile, UnitName};
+use unitfile::{UnitFile, UnitName, UnitOption};
 
 use super::Units;
-use super::building::Build;
+use super::building::remote::{self, Outcome};
+use super::building::{self, Engine, Location, Request, SECTION};
 use super::local_image::LocalImage;
 use crate::check::{can_run, possible_machines};
 use crate::files::{LocalTree, read_manifest, upload};
 
 /// How long the cluster may look for the list of an earlier image's layers, which it may have lost.
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A shorter secret could be in any image by chance.
+const MIN_SEARCHED_SECRET: usize = 8;
 
 /// The processors with two names: first the name in images, then the name that machines report.
 const PROCESSORS: [(&str, &str); 4] = [
@@ -39,8 +44,12 @@ pub(super) struct Sender<'a> {
     is_dry_run: bool,
     /// The images that the cluster has, by ID.
     known: BTreeMap<Digest, SentImage>,
-    /// The project from which each image has been built.
-    built: BTreeMap<String, PathBuf>,
+    /// The project and the options with which each image has been built.
+    built: BTreeMap<String, (PathBuf, Vec<UnitOption>)>,
+    /// The images that machines have built, by name.
+    from_machines: BTreeMap<String, Outcome>,
+    /// The secrets of the builds, by ID.
+    secrets: BTreeMap<String, Vec<u8>>,
 }
 
 impl<'a> Sender<'a> {
@@ -53,6 +62,8 @@ impl<'a> Sender<'a> {
             present,
             is_dry_run,
             built: BTreeMap::new(),
+            from_machines: BTreeMap::new(),
+            secrets: BTreeMap::new(),
             known: sent.map(|image| (image.id, image)).collect(),
         }
     }
@@ -72,24 +83,97 @@ impl<'a> Sender<'a> {
             return Ok(());
         };
         let project = root.join(path).with_file_name(project);
-        if self.built.get(image) == Some(&project) {
-            return Ok(());
+        let key = (
+            project.clone(),
+            Vec::from_iter(quadlet.file.section(SECTION).cloned()),
+        );
+        match self.built.insert(image.to_owned(), key.clone()) {
+            Some(earlier) if earlier == key => return Ok(()),
+            _ => _ = self.from_machines.remove(image),
         }
-        self.built.insert(image.to_owned(), project.clone());
-        let machines = self.client.machine_summaries().await?;
-        let mut possible = possible_machines(unit, &quadlet.file, &machines).into_iter();
-        // an x86_64 laptop builds for arm64 if the unit may run on an aarch64 machine
-        let foreign_machine =
-            possible.find(|machine| !can_run(&machine.architecture, std::env::consts::ARCH));
-        let build = Build {
-            engine,
-            image,
-            project: &project,
-            processor: foreign_machine.map(|machine| name_in_images(&machine.architecture)),
+        let credentials = root.join(unit_directory::CREDENTIALS);
+        let built = async {
+            let (request, context) =
+                Request::read(&quadlet.file, (engine, image), &project, &credentials)?;
+            self.carry_out(unit, quadlet, engine, request, context)
+                .await
         };
-        let built = build.run(&root.join(unit_directory::CREDENTIALS)).await;
+        let built = built.await;
         warnings::apply_cluster_policy(self.client).await;
         built.with_context(|| format!("{unit}: cannot build {image}"))
+    }
+
+    async fn carry_out(
+        &mut self,
+        unit: &UnitName,
+        quadlet: &Quadlet,
+        program: &str,
+        mut request: Request,
+        context: building::Context,
+    ) -> Result<()> {
+        let stored = self
+            .present
+            .get(unit)
+            .and_then(|old| Quadlet::of(&old.file)?.sent_image());
+        let stored = stored.or_else(|| self.present_image(&request.image));
+        (request.earlier, request.is_dry_run) =
+            (stored.map(|it| (it.id, it.files)), self.is_dry_run);
+        let paths = context.checked_paths(&request.image)?;
+        let machines = self.client.machine_summaries().await?;
+        let possible = possible_machines(unit, &quadlet.file, &machines);
+        let foreign = possible
+            .iter()
+            .find(|it| !can_run(&it.architecture, std::env::consts::ARCH));
+        let can_delegate = async || {
+            let capabilities = self.client.capabilities().await;
+            capabilities.is_ok_and(|it| it.require(BUILDS, "").is_ok())
+        };
+        let is_remote = match Location::of(&quadlet.file)? {
+            Location::Here => false,
+            Location::Cluster => true,
+            Location::Auto if foreign.is_some() && can_delegate().await => true,
+            Location::Auto | Location::Unspecified => {
+                !Engine::is_usable(program).await && can_delegate().await
+            }
+        };
+        output::eprint(&format!("Building {}", request.image));
+        if !is_remote {
+            // an x86_64 laptop builds for arm64 if the unit may run on an aarch64 machine
+            let platform =
+                foreign.map(|it| format!("--platform=linux/{}", name_in_images(&it.architecture)));
+            let engine = Engine {
+                program,
+                options: Vec::from_iter(platform),
+                log: None,
+            };
+            self.secrets.extend(request.secrets.clone());
+            return engine.build(&request, &context).await;
+        }
+        warnings::apply_cluster_policy(self.client).await;
+        ensure!(
+            !warnings::is_refused() || self.is_dry_run,
+            "the project is not sent because of the warnings"
+        );
+        let image = request.image.clone();
+        match remote::build(self.client, possible, request, (context, paths)).await {
+            // a viewer's dry run compares the units with the image that they have
+            Err(error)
+                if self.is_dry_run
+                    && error.downcast_ref().and_then(ClientError::code) == Some(403) => {}
+            outcome => _ = self.from_machines.insert(image, outcome?),
+        }
+        Ok(())
+    }
+
+    /// The image with this name that some unit of the cluster has.
+    fn present_image(&self, name: &str) -> Option<SentImage> {
+        let mut quadlets = self
+            .present
+            .values()
+            .filter_map(|unit| Quadlet::of(&unit.file));
+        quadlets
+            .find(|it| it.image_source().is_some_and(|(_, source)| source == name))?
+            .sent_image()
     }
 
     /// Sends the local image of a Quadlet, and returns the unit file pinned to it. If this computer
@@ -103,6 +187,15 @@ impl<'a> Sender<'a> {
         let Some((engine, name)) = quadlet.image_source() else {
             return Ok(None);
         };
+        if let Some(Outcome {
+            id,
+            files,
+            platform,
+        }) = self.from_machines.get(name).cloned()
+        {
+            self.check_platform(unit, quadlet, name, &platform).await?;
+            return Ok(Some(SentImage { id, files }.pin(&quadlet.file)));
+        }
         let stored = self
             .present
             .get(unit)
@@ -204,11 +297,36 @@ impl<'a> Sender<'a> {
 
     /// Uploads the files of an image, except in a dry run. Returns the digest of their manifest.
     async fn upload(&self, tree: &LocalTree) -> Result<Digest> {
+        for (id, value) in &self.secrets {
+            let value = value.trim_ascii();
+            ensure!(
+                value.len() < MIN_SEARCHED_SECRET || !tree.contains(value)?,
+                "the build has left the secret {id} in the image, which every user of the cluster could read; let no instruction write it to a file"
+            );
+        }
         if !self.is_dry_run {
             upload(self.client, vec![tree]).await?;
         }
         Ok(tree.digest)
     }
+}
+
+/// Sends the image that this machine has built for another computer.
+pub(super) async fn send_built(client: &Client, request: &Request) -> Result<Outcome> {
+    let (no_units, local) = (
+        Units::new(),
+        LocalImage::find("podman", &request.image).await?,
+    );
+    let earlier = request.earlier.map(|(id, files)| SentImage { id, files });
+    let mut sender = Sender::new(client, &no_units, request.is_dry_run);
+    sender.known.extend(earlier.map(|image| (image.id, image)));
+    sender.secrets.clone_from(&request.secrets);
+    let SentImage { id, files } = sender.send(&request.image, &local, earlier).await?;
+    Ok(Outcome {
+        id,
+        files,
+        platform: local.platform,
+    })
 }
 
 /// What images call the processor of a machine: `amd64` for `x86_64`.

@@ -99,7 +99,7 @@ impl Part {
             _ if story.is_in("on_etcd") => Part::Etcd,
             "volumes" | "volume_backups" | "postgres_ha" | "total_loss" => Part::Data,
             "network" | "rented" | "addresses" | "names" | "front" => Part::Network,
-            "quadlets" | "twin" => Part::Containers,
+            "projects" | "quadlets" | "twin" => Part::Containers,
             "guides" | "recipes" | "openapi" => Part::Manual,
             "provisioning" | "setup_over_ssh" => Part::Provisioning,
             _ => Part::OtherStories,

@@ -64,6 +64,8 @@ kinds! {
     FilesSecret = "files-secret",
     /// a script among the files of a unit may not work on the machines
     FilesUnusable = "files-unusable",
+    /// a project's file that git ignores is shipped, or could get into its image
+    GitIgnored = "git-ignored",
     /// `{{NAME}}` stays in a file, because no variable is given
     LiteralPlaceholder = "literal-placeholder",
     /// a unit would leave its data behind in a move: it has no `VolumeMode=`

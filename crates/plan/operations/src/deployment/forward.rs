@@ -280,8 +280,7 @@ impl<'a> Run<'a, '_> {
         // return to: stopped predecessors, or a version that worked. Otherwise the units stay.
         let must_return = self.deployment.atomic
             || !self.predecessors(group).is_empty()
-            || (findings.is_version_broken
-                && self.layout.units(group).any(has_working_previous_version));
+            || (findings.is_version_broken && self.can_return(group));
         let withdraws = must_return && !findings.failures.is_empty();
         if findings.is_unsettled && !withdraws {
             return Ok(GroupState::Checking);
@@ -298,6 +297,19 @@ impl<'a> Run<'a, '_> {
             failures: findings.failures,
             withdraws,
         })
+    }
+
+    /// Whether a unit of the group, or another process of its project, has a version to return to.
+    fn can_return(&self, group: usize) -> bool {
+        let project =
+            |unit: &DeployedUnit| model::files::project(&self.cluster.files.get(&unit.hash)?.file);
+        let own = self.layout.units(group).find_map(project);
+        let all = self.layout.content.units.iter();
+        let siblings = all.filter(|unit| own.is_some() && project(unit) == own);
+        self.layout
+            .units(group)
+            .chain(siblings)
+            .any(has_working_previous_version)
     }
 
     /// Adds what is known about one service to `findings`. A failure or pause of this deployment's

@@ -12,13 +12,14 @@ const QUESTIONS: &str = "check_conditions check_paths check_quadlets check_units
     test_fence visit_domains watch_units";
 
 /// Routes that change no unit, volume or machine, each with the reason.
-const WITHOUT_EFFECTS: [(&str, &str); 9] = [
+const WITHOUT_EFFECTS: [(&str, &str); 10] = [
     (
         "begin_upload",
         "files have no effect until a unit names them",
     ),
     ("upload", "the same"),
     ("pull_image", "nor has an image"),
+    ("build_image", "the same"),
     ("note_refusal", "it only marks the history of a set"),
     ("delete_set", "the set has no units"),
     ("cancel_reboot", "it only prevents effects"),

@@ -24,7 +24,7 @@ use crate::query::{Query, param};
 use crate::response::Binary;
 
 /// How many frames wait in each direction.
-const QUEUE_LENGTH: usize = 4;
+pub(super) const QUEUE_LENGTH: usize = 4;
 
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
@@ -115,7 +115,7 @@ fn find_machine(
     Err(ApiError::conflict(problem))
 }
 
-fn body_of(mut frames: Receiver<Frame>) -> Body {
+pub(super) fn body_of(mut frames: Receiver<Frame>) -> Body {
     let frames = stream::poll_fn(move |context| frames.poll_recv(context));
     Body::from_stream(frames.map(|frame| io::Result::Ok(frame.encode())))
 }
@@ -131,7 +131,7 @@ async fn read_start(frames: &mut FrameReader<Body>) -> Result<Start, ApiError> {
 }
 
 /// Returns when the client has left or is silent. Closing `input` then ends the command.
-async fn pass_on(mut frames: FrameReader<Body>, input: Sender<Frame>) {
+pub(super) async fn pass_on(mut frames: FrameReader<Body>, input: Sender<Frame>) {
     while let Ok(frame) = frames.next().await
         && input.send(frame).await.is_ok()
     {}

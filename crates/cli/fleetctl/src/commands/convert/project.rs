@@ -10,7 +10,7 @@ use clap::Args;
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use model::domain::Domain;
 use model::requirements::{DOMAIN, standard_spelling};
-use procfile::{Conversion, Postgres, Project};
+use procfile::{Conversion, Dockerfile, Postgres, Project};
 use terminal::output;
 use uuid::Uuid;
 
@@ -32,9 +32,24 @@ pub(super) struct Options {
     /// Serve the process web at this host name; can be repeated
     #[arg(long, value_name = "HOST", value_parser = domain)]
     domain: Vec<Domain>,
-    /// Keep the files that the application writes to this directory
+    /// Write a Dockerfile that builds the project: Python, Node.js, Ruby or Go
+    #[arg(long)]
+    dockerfile: bool,
+    /// Ship the project's files, although it has a Dockerfile
+    #[arg(long, conflicts_with_all = ["dockerfile", "build_arg", "build_secret"])]
+    no_dockerfile: bool,
+    /// Give the build an argument; without a value, apply takes it from its environment
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = build_argument)]
+    build_arg: Vec<String>,
+    /// Give the build a secret: id=ID,src=FILE, or the name of a variable of apply's environment
+    #[arg(long, value_name = "SECRET", value_parser = build_secret)]
+    build_secret: Vec<String>,
+    /// Keep the previous release's files in this directory available; can be repeated
     #[arg(long, value_name = "DIR")]
-    uploads: Option<String>,
+    assets: Vec<String>,
+    /// Keep the files that the application writes to this directory; can be repeated
+    #[arg(long, value_name = "DIR")]
+    uploads: Vec<String>,
     /// Add PostgreSQL, at $DATABASE_URL
     #[arg(long)]
     postgres: bool,
@@ -49,6 +64,20 @@ pub(super) struct Options {
 fn domain(text: &str) -> Result<Domain, &'static str> {
     Domain::parse(&standard_spelling(DOMAIN, text))
         .ok_or("expected a host name such as shop.example.com")
+}
+
+fn build_argument(text: &str) -> Result<String, &'static str> {
+    let is_one_line = !text.contains(char::is_control) && !text.ends_with('\\');
+    (is_one_line && procfile::is_name(text.split('=').next().unwrap_or(text)))
+        .then(|| text.to_owned())
+        .ok_or("expected NAME=VALUE on one line, or NAME")
+}
+
+fn build_secret(text: &str) -> Result<String, &'static str> {
+    let is_id = procfile::is_name(&procfile::secret_id(text).replace(['-', '.'], "_"));
+    (is_id && !text.contains(char::is_control))
+        .then(|| text.to_owned())
+        .ok_or("expected id=ID,src=FILE or id=ID,env=VARIABLE, or the name of a variable; never the value")
 }
 
 /// Converts the project in `source`, and writes its units to `directory`. The default for the
@@ -88,6 +117,15 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
         .to_owned(),
         domains: options.domain.clone(),
         uploads: options.uploads.clone(),
+        assets: options.assets.clone(),
+        dockerfile: match (options.dockerfile, options.no_dockerfile) {
+            (true, _) => Dockerfile::Write,
+            (_, true) => Dockerfile::Ignore,
+            _ => Dockerfile::IfPresent,
+        },
+        build_arguments: options.build_arg.clone(),
+        build_secrets: options.build_secret.clone(),
+        earlier: written.earlier(),
         postgres: options
             .postgres
             .then_some(Postgres::Volume)
@@ -103,9 +141,11 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
         let path = source.join(path);
         append(&path, text).with_context(|| format!("Error writing {}", path.display()))?;
     }
-    written.update(&project_path, &conversion.files)?;
+    let is_current = written.update(&project_path, &conversion)?;
     report(&conversion, &directory);
-    Ok(crate::commands::exit_code(conversion.problems.is_empty()))
+    Ok(crate::commands::exit_code(
+        is_current && conversion.problems.is_empty(),
+    ))
 }
 
 impl Options {
@@ -114,7 +154,10 @@ impl Options {
     fn arguments(&self) -> Vec<&'static str> {
         let all = [
             ("--domain", !self.domain.is_empty()),
-            ("--uploads", self.uploads.is_some()),
+            ("--uploads", !self.uploads.is_empty()),
+            ("--no-dockerfile", self.no_dockerfile),
+            ("--build-arg", !self.build_arg.is_empty()),
+            ("--build-secret", !self.build_secret.is_empty()),
             ("--postgres", self.postgres),
             ("--postgres-ha", self.postgres_ha),
             ("--redis", self.redis),
@@ -133,7 +176,7 @@ fn report(conversion: &Conversion, directory: &Path) {
         output::eprint(&problem.to_string());
     }
     if !conversion.packages.is_empty() {
-        let packages = Vec::from_iter(conversion.packages.iter().copied()).join(" ");
+        let packages = Vec::from_iter(conversion.packages.iter().map(String::as_str)).join(" ");
         output::print(&format!("Each server needs: apt install {packages}"));
     }
     output::print(&format!(
@@ -212,6 +255,12 @@ impl Project for Directory {
 
     fn has(&self, path: &str) -> bool {
         self.0.join(path).exists()
+    }
+
+    fn list(&self, path: &str) -> Vec<String> {
+        let names =
+            os::file::entries(self.0.join(path)).flat_map(|it| it.file_name().into_string());
+        Vec::from_iter(std::collections::BTreeSet::from_iter(names))
     }
 
     fn new_secret(&self) -> String {

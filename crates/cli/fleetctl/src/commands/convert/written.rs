@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api_types::warning::WarningKind;
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use model::content::Digest;
+use procfile::{Conversion, Earlier};
 use serde::{Deserialize, Serialize};
 use terminal::{output, warnings};
 use unit_directory::CREDENTIALS;
@@ -23,6 +24,11 @@ pub(super) struct Written {
     #[serde(skip)]
     directory: PathBuf,
     options: Vec<String>,
+    /// False if release 1.6.0 has made the first conversion.
+    #[serde(default)]
+    follows_heroku: bool,
+    #[serde(default)]
+    has_written_dockerfile: bool,
     /// The digest of each file as it was written. A credential has none, which could reveal it.
     files: BTreeMap<String, Option<Digest>>,
     /// The digests of the project's files that were converted, by their paths from the units.
@@ -65,7 +71,10 @@ impl Written {
         let unreadable = || format!("Error reading {}", path.display());
         let record = match os::file::if_exists(fs::read(&path)).with_context(unreadable)? {
             Some(text) => serde_json::from_slice(&text).with_context(unreadable)?,
-            None if os::file::entries(directory).next().is_none() => Written::default(),
+            None if os::file::entries(directory).next().is_none() => Written {
+                follows_heroku: true,
+                ..Written::default()
+            },
             None => bail!(
                 "{} has files that this command has not written; name a new directory",
                 directory.display()
@@ -75,6 +84,18 @@ impl Written {
             directory: directory.to_owned(),
             ..record
         })
+    }
+
+    pub(super) fn earlier(&self) -> Earlier {
+        let units = self.files.iter().filter(|(_, digest)| digest.is_some());
+        let read = |name: &String| fs::read_to_string(self.directory.join(name)).ok();
+        Earlier {
+            units: units
+                .filter_map(|(name, _)| Some((name.clone(), read(name)?)))
+                .collect(),
+            is_from_1_6: !self.follows_heroku,
+            has_written_dockerfile: self.has_written_dockerfile,
+        }
     }
 
     /// Records the options of this conversion. Fails if one of the last conversion is missing: the
@@ -92,19 +113,20 @@ impl Written {
         Ok(())
     }
 
-    /// Writes the files that are new or unedited, and names the others. `project` is relative to them.
-    pub(super) fn update(
-        &mut self,
-        project: &Path,
-        files: &BTreeMap<String, String>,
-    ) -> Result<()> {
+    /// Writes the files, with the user's edits. `project` is relative to them. Returns false if a file
+    /// stays outdated, because its edits cannot be carried over.
+    pub(super) fn update(&mut self, project: &Path, conversion: &Conversion) -> Result<bool> {
+        let (files, mut is_current) = (&conversion.files, true);
+        self.has_written_dockerfile |= conversion.has_written_dockerfile;
+        self.replace_services(files)?;
         let env = ProjectEnv::new(&self.directory, project);
         if !self.sources.is_empty() {
             env.note_changes();
         }
         for (name, text) in files {
             let path = self.directory.join(name);
-            self.write(name, text)
+            is_current &= self
+                .write(name, text)
                 .with_context(|| format!("Error writing {}", path.display()))?;
         }
         let former = self.files.keys().filter(|name| !files.contains_key(*name));
@@ -117,46 +139,119 @@ impl Written {
                 path.display()
             ));
         }
-        let sources = SOURCES.map(|name| project.join(name));
-        self.sources = sources
-            .map(|path| (path.clone(), digest_of(&self.directory.join(path))))
-            .into();
+        // otherwise, apply keeps warning that the units are outdated
+        if is_current {
+            let sources = SOURCES.map(|name| project.join(name));
+            self.sources = sources
+                .map(|path| (path.clone(), digest_of(&self.directory.join(path))))
+                .into();
+        }
         env.record()?;
-        self.save()
+        self.save().map(|()| is_current)
     }
 
-    /// Writes a file, unless the user has edited or deleted it since the last conversion.
-    fn write(&mut self, name: &str, text: &str) -> Result<()> {
+    /// Removes the services that containers of the same names replace, and gives the variables the
+    /// syntax of podman. An edited service is kept under another name.
+    fn replace_services(&mut self, files: &BTreeMap<String, String>) -> Result<()> {
+        let stems = files
+            .keys()
+            .filter_map(|name| name.strip_suffix(".container"));
+        let mut services = Vec::from_iter(stems.map(|stem| format!("{stem}.service")));
+        services.retain(|name| self.files.contains_key(name));
+        let credentials = files
+            .keys()
+            .filter(|name| Path::new(name).starts_with(CREDENTIALS));
+        // the credentials of add-ons have longer names, and no quotes
+        let variables = credentials.min_by_key(|name| name.len());
+        if let Some(path) = variables
+            .filter(|_| !services.is_empty())
+            .map(|it| self.directory.join(it))
+            && let Ok(text) = fs::read_to_string(&path)
+        {
+            let plain = procfile::for_podman(&text).with_context(|| {
+                format!("{} has a value with several lines, which podman cannot read from a file; move it to a Secret=", path.display())
+            })?;
+            os::file::replace_durably(&path, plain, 0o600)?;
+        }
+        for name in services {
+            let (path, written) = (
+                self.directory.join(&name),
+                self.files.remove(&name).flatten(),
+            );
+            if digest_of(&path).is_some_and(|present| Some(present) != written) {
+                let saved = self.directory.join(format!(".{name}.edited"));
+                fs::rename(&path, &saved)?;
+                output::eprint(&format!(
+                    "A container replaces {name}; repeat your edits, which are in {}",
+                    saved.display()
+                ));
+            }
+            os::file::remove(path)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a file with the user's edits, unless the user has deleted it. Returns false if the edits
+    /// cannot be carried over.
+    fn write(&mut self, name: &str, text: &str) -> Result<bool> {
         let (path, new) = (self.directory.join(name), text_digest(text.into()));
         let is_secret = Path::new(name).starts_with(CREDENTIALS);
-        let present = os::file::if_exists(fs::read(&path))?.map(text_digest);
+        let present = os::file::if_exists(fs::read(&path))?;
+        let leave =
+            |reason: &str| output::eprint(&format!("Left {} alone: {reason}", path.display()));
         // `None`: never written; `Some(None)`: a credential, whose digest is not recorded
-        let recorded = self.files.get(name).copied();
-        let reason_to_keep = match (recorded, present) {
-            (_, Some(present)) if present == new => return Ok(()),
-            (Some(Some(written)), _) if written == new => return Ok(()),
-            (None, None) => None,
-            (Some(Some(written)), Some(present)) if written == present => None,
+        let content = match (self.files.get(name).copied(), &present) {
+            (Some(Some(written)), _) if written == new => return Ok(true),
+            (None, None) => Some(text.to_owned()),
             // a fresh clone has no credentials, and new passwords would replace those in the cluster
-            (Some(_), None) => Some("it was deleted, or is not in this clone"),
-            (_, Some(_)) if is_secret => Some("edit it to change a value"),
-            (_, Some(_)) => Some("you have edited it; convert to a new directory to compare"),
+            (Some(_), None) => {
+                leave("it was deleted, or is not in this clone");
+                return Ok(true);
+            }
+            (_, Some(present)) if is_secret => {
+                if text_digest(present.clone()) != new {
+                    leave("edit it to change a value");
+                }
+                return Ok(true);
+            }
+            (written, Some(present)) => match (written.flatten(), text_digest(present.clone())) {
+                (written, present) if present == new || written == Some(present) => {
+                    Some(text.to_owned())
+                }
+                (Some(written), _) => {
+                    procfile::merge(written, &unitfile::decode_lossy(present), text)
+                }
+                (None, _) => None,
+            },
         };
-        if let Some(reason) = reason_to_keep {
-            output::eprint(&format!("Left {} alone: {reason}", path.display()));
-            return Ok(());
-        }
+        let Some(content) = content else {
+            let proposal = path.with_file_name(format!(
+                ".{}.new",
+                path.file_name().unwrap_or_default().display()
+            ));
+            os::file::replace(&proposal, text)?;
+            leave(&format!(
+                "it is outdated, and your edits collide with the new text; replace it with {}, convert again, and then repeat your edits",
+                proposal.display()
+            ));
+            return Ok(false);
+        };
         let (directory_mode, mode) = match name {
             _ if is_secret => (0o700, 0o600),
             _ if text.starts_with("#!") => (0o777, 0o777),
             _ => (0o777, 0o666),
         };
         os::file::create_directory(&path.with_file_name(""), directory_mode)?;
-        os::file::replace_durably(&path, text, mode)?;
-        output::print(&format!("Wrote {}", path.display()));
+        os::file::replace_durably(&path, &content, mode)?;
+        let edits = if content == text {
+            ""
+        } else {
+            ", with your edits"
+        };
+        output::print(&format!("Wrote {}{edits}", path.display()));
         self.files
             .insert(name.to_owned(), (!is_secret).then_some(new));
-        self.save()
+        self.save().map(|()| true)
     }
 
     fn save(&self) -> Result<()> {

@@ -1,0 +1,20 @@
+//! Projects that `fleetctl convert` turns into images: their builds, releases and failovers.
+
+mod long;
+
+use anyhow::Result;
+
+#[test]
+fn a_machine_builds_for_a_computer_without_an_engine() -> Result<()> {
+    crate::quadlets::run("builds", 2, |cluster, _| {
+        let base = "mkdir -p /root/base/bin /root/base/tmp; cd /root/base; cp /usr/bin/busybox bin
+            bin/busybox --list | grep -vx busybox | xargs -I{} ln -s busybox bin/{}
+            tar -c . | podman import --quiet - localhost/base";
+        for machine in cluster.lab.machines() {
+            machine.read(["sh", "-ec", base])?;
+        }
+        let script = include_str!("projects/builds.sh");
+        cluster.machine("m1")?.read(["bash", "-exc", script])?;
+        Ok(())
+    })
+}

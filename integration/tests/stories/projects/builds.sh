@@ -1,0 +1,81 @@
+# shellcheck shell=bash
+mkdir -p /root/shop/assets /root/no-engine
+cd /root/shop || exit
+cat >Dockerfile <<'END'
+FROM localhost/base
+WORKDIR /app
+ARG GREETING
+RUN --mount=type=secret,id=TOKEN cat /run/secrets/TOKEN; echo "$GREETING" >/greeting
+COPY . .
+RUN --mount=type=secret,id=TOKEN sh ./build.sh
+EXPOSE 8080
+END
+printf 'web: httpd -f -p 8080\nworker: sh work.sh\n' >Procfile
+echo 'exec sleep 1d' >work.sh
+echo true >build.sh
+echo one | tee index.html >assets/app-1111.js
+fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN --assets assets
+sed -i 's/UpdateSettleSec=3/UpdateSettleSec=1/; s/Instances=2/Instances=1/' deploy/shop/*.container
+
+export TOKEN=a-secret-of-the-build
+ln -s "$(command -v fleetctl)" /root/no-engine/
+apply() { PATH=/root/no-engine fleetctl "$@" deploy/shop >../said 2>&1; }
+fails() { if "$@"; then cat ../said; return 1; fi; }
+has() { test "$(fleetctl exec "$1" cat "$2")" = "$3"; }
+trap 'cat ../said >&2' EXIT
+
+# The build gets its argument and its secret, and shows its output without the secret.
+apply apply
+grep 'Building on m' ../said
+grep -F '***' ../said
+fails grep -F $TOKEN ../said
+has web /greeting hello
+
+# The same project gives the same image, even through the other machine's cache.
+apply apply --dry-run
+grep 'Using cache' ../said
+
+# A secret that a step has saved goes nowhere.
+echo 'cp /run/secrets/TOKEN saved' >build.sh
+fails apply apply
+grep 'has left the secret TOKEN in the image' ../said
+
+# An interrupted build ends with all its processes. The machines of a lab share one kernel, but not
+# their process IDs, so the build's machine is asked through a unit.
+printf '[Service]\nExecStart=/bin/sleep 1d\n[X-Fleet]\nGlobal=yes\n' >../everywhere.service
+fleetctl start --block-attempts 30 ../everywhere.service
+steps() { for machine in m1 m2; do fleetctl exec --machine $machine everywhere pgrep -xf 'sleep 4321' || true; done; }
+echo 'sleep 4321' >build.sh
+PATH=/root/no-engine fleetctl apply deploy/shop >../said 2>&1 &
+until [ -n "$(steps 2>/dev/null)" ]; do kill -0 $!; sleep 0.2; done
+kill $!
+while [ -n "$(steps)" ]; do sleep 0.2; done
+
+# A release keeps the assets of the one before.
+echo true >build.sh
+rm assets/*
+echo two | tee index.html >assets/app-2222.js
+apply apply
+has web assets/app-1111.js one
+has web assets/app-2222.js two
+apply apply --dry-run
+
+# If the worker fails with the new code, web returns to the old code too. The edits survive convert.
+echo three >index.html
+echo 'exit 1' >work.sh
+echo 'release: true' >>Procfile
+fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN
+grep -x Instances=1 deploy/shop/shop-web@.container
+grep -x After=shop-release.service deploy/shop/shop-web@.container
+fails apply apply
+has web index.html two
+
+# A viewer builds nothing, and a limited user only in the namespace.
+echo 'exec sleep 1d' >work.sh
+(cd .. && fleetctl cluster user add guest --role viewer && fleetctl cluster user add ci --role operator --namespaces staging)
+fails apply --cluster ../guest.json apply
+fails grep 'Building on' ../said
+fails apply --cluster ../ci.json apply
+fails grep 'Building on' ../said
+apply --cluster ../ci.json --namespace staging apply --dry-run || grep 'to add' ../said
+grep -F '***' ../said

@@ -59,7 +59,7 @@ pub fn language_image(is_npm: bool, packages: &[&str]) -> Result<PathBuf> {
         r#"npm install --prefix "$0/trial" --cache "$0/mirror" --ignore-scripts "$@""#
     } else {
         r#"/usr/bin/python3 -m venv "$0/trial"
-        "$0/trial/bin/pip" wheel --wheel-dir "$0/built" "$@"
+        "$0/trial/bin/pip" wheel --use-pep517 --wheel-dir "$0/built" "$@"
         "$0/trial/bin/pip" download --find-links "$0/built" --python-version 3.13 --only-binary :all: --dest "$0/mirror" "$@""#
     };
     let script = format!(

@@ -135,14 +135,21 @@ impl Converter<'_> {
                     ..Process::running(&command)
                 },
             );
-        } else if let Runtime::Image(image) = &self.runtime {
+        } else if let Runtime::Image(image) = &self.runtime
+            && !self.result.has_written_dockerfile
+        {
             let message = "the image has no command; add CMD, or a line \"web:\" to the Procfile";
             self.report(Place::of_file(image.file), message);
             self.processes.entry(WEB.to_owned()).or_default();
         } else if self.processes.is_empty() || wants_web {
-            let missing = Place::of_file(FILE).says(
-                "the project has no process web; add a line such as \"web: gunicorn app:app\", or a Dockerfile",
-            );
+            let other = if self.result.has_written_dockerfile {
+                ""
+            } else {
+                ", or a Dockerfile"
+            };
+            let missing = Place::of_file(FILE).says(format!(
+                "the project has no process web; add a line such as \"web: gunicorn app:app\"{other}"
+            ));
             return Err(self.result.problems.pop_first().unwrap_or(missing));
         }
         Ok(())

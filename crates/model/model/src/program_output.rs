@@ -69,6 +69,11 @@ pub fn last_error<'a>(output: &[&'a str]) -> Option<&'a str> {
     explain_end(&lines[..=last]).lines.first().copied()
 }
 
+/// Whether a line is the ID of a container, or the name of the network that a start creates.
+fn is_from_podman(line: &str) -> bool {
+    line == "fleet-names" || (line.len() == 64 && line.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
 fn explain_end<'a>(lines: &[Line<'a>]) -> Explanation<'a> {
     if let Some(lines) = last_exceptions(lines) {
         return Explanation {
@@ -137,7 +142,7 @@ fn without_traces<'a>(output: &[&'a str]) -> Vec<Line<'a>> {
         if is_in_trace {
             is_after_trace = true;
             awaits_exception |= text.starts_with(PYTHON_TRACE);
-        } else if !text.is_empty() {
+        } else if !text.is_empty() && !is_from_podman(text) {
             let is_exception = std::mem::take(&mut awaits_exception);
             let error_word = error_word(text).or(is_exception.then_some(EXCEPTION));
             is_after_trace &= error_word.is_none();

@@ -304,9 +304,20 @@ impl Converter<'_> {
             self.note(
                 place,
                 format!(
-                    "it chooses {}; set DJANGO_SETTINGS_MODULE to the settings for production",
+                    "it chooses {}; set DJANGO_SETTINGS_MODULE to the settings for production, also with --build-arg",
                     django.module
                 ),
+            );
+        }
+        if self.options.postgres.is_some()
+            && !self
+                .python_dependencies()
+                .lines()
+                .any(|it| it.contains("psycopg") && !it.starts_with('#'))
+        {
+            self.note(
+                place,
+                "the dependencies have no driver for PostgreSQL; add psycopg",
             );
         }
         let hosts = Vec::from_iter(self.options.domains.iter().map(|it| it.host().to_owned()));

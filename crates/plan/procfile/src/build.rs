@@ -40,6 +40,12 @@ impl Converter<'_> {
         let is_written =
             present == Some(SECOND_FILE) || self.options.earlier.has_written_dockerfile;
         let (file, text) = match (self.options.dockerfile, present) {
+            (Dockerfile::Ignore, _)
+                if self.options.earlier.values("[Container]").next().is_some() =>
+            {
+                let message = "the units are containers, whose variables have another syntax; convert to a new directory";
+                return Err(Place::of_file("--no-dockerfile").says(message));
+            }
             (Dockerfile::Ignore, _) | (Dockerfile::IfPresent, None) => {
                 self.find_assets();
                 return Ok(());
@@ -82,6 +88,7 @@ impl Converter<'_> {
                 self.note(place, format!("the build lacks the secret {id}; add --build-secret id={id},src=FILE or id={id},env=VARIABLE"));
             }
         }
+        self.name_unused_inputs(file, &text);
         if self
             .options
             .assets
@@ -92,6 +99,29 @@ impl Converter<'_> {
         }
         self.runtime = Runtime::Image(Box::new(image));
         Ok(())
+    }
+
+    fn name_unused_inputs(&mut self, file: &'static str, text: &str) {
+        for argument in self.options.build_arguments.clone() {
+            let name = argument.split('=').next().unwrap_or_default();
+            if !text.contains(name) {
+                self.note(
+                    Place::of_file(file),
+                    format!("no step gets {name}; add \"ARG {name}\" before those that need it"),
+                );
+            }
+        }
+        for secret in self.options.build_secrets.clone() {
+            let id = secret_id(&secret);
+            if !text.contains(&format!("id={id}")) {
+                self.note(
+                    Place::of_file(file),
+                    format!(
+                        "no step gets the secret {id}; add --mount=type=secret,id={id} to a RUN"
+                    ),
+                );
+            }
+        }
     }
 
     /// Adds the usual directories of a shipped project that have a file with a fingerprint.

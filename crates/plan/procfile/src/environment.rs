@@ -123,6 +123,10 @@ impl Converter<'_> {
             .variables
             .insert(name.to_owned(), (place, self.project.new_secret()));
         let is_new = self.options.earlier.units.is_empty();
+        if !is_new && place.file != "app.json" {
+            let set = &self.options.name;
+            self.note(place, format!("if the application lacks {name}, run \"openssl rand -hex 32 | fleetctl credential set --set {set} {name}\""));
+        }
         if let Some((own, _)) = earlier.filter(|(own, _)| own.file == FILE && is_new) {
             self.note(
                 own,
@@ -134,7 +138,9 @@ impl Converter<'_> {
     /// With a written Dockerfile, leaves out the values that turn development on.
     pub(crate) fn drop_development_values(&mut self) {
         for (name, (place, value)) in self.variables.clone() {
+            // the credential of an earlier conversion stays as it is
             if self.result.has_written_dockerfile
+                && self.options.earlier.units.is_empty()
                 && place.file == FILE
                 && turns_development_on(&name, &value)
             {

@@ -2,7 +2,7 @@
 
 use crate::recipe::SECOND_FILE;
 use crate::runtime::Runtime;
-use crate::{Converter, Problem, read};
+use crate::{Converter, Place, Problem, read};
 
 /// The files beside `.dockerignore` that list what stays out of an image. Which one counts depends on the engine.
 const IMAGE_IGNORE_FILES: [&str; 3] = [
@@ -38,6 +38,17 @@ impl Converter<'_> {
             self.add_lines(".gitignore", &[".env".to_owned()])?;
         }
         if let Runtime::Image(image) = &self.runtime {
+            if self.result.has_written_dockerfile {
+                // this computer's dependencies would replace those that the build has installed
+                lines.extend(["**/node_modules", "**/.env", ".venv", "venv"].map(str::to_owned));
+            }
+            if self.project.has(".env.production") && self.result.has_written_dockerfile {
+                let message =
+                    "it stays out of the image; give the build its public values with --build-arg";
+                self.result
+                    .notes
+                    .insert(Place::of_file(".env.production").says(message));
+            }
             // the project's own rules are for its own Dockerfile
             let (main, others) = match image.file {
                 SECOND_FILE => ("Dockerfile.flotilla.dockerignore", &[][..]),
@@ -103,11 +114,22 @@ impl Converter<'_> {
             .filter(|it| !it.is_empty() && !it.starts_with('#'))
         {
             let (negation, pattern) = rule.split_at(usize::from(rule.starts_with('!')));
+            // a rule for a directory spares a file with its name
+            let contents = if pattern.ends_with('/') { "/**" } else { "" };
             let pattern = pattern.trim_end_matches('/');
             let anchor = if pattern.contains('/') { "" } else { "**/" };
-            text += &format!("{negation}{anchor}{}\n", pattern.trim_start_matches('/'));
+            text += &format!(
+                "{negation}{anchor}{}{contents}\n",
+                pattern.trim_start_matches('/')
+            );
         }
-        text + "**/node_modules\n**/__pycache__\n.venv\nvenv\n"
+        text.extend(
+            self.project
+                .tracked_despite_rules()
+                .iter()
+                .map(|path| format!("!{path}\n")),
+        );
+        text + "**/__pycache__\n"
     }
 
     /// Appends the lines that a file of the project lacks.

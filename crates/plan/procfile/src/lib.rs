@@ -70,6 +70,10 @@ pub trait Project {
     fn has(&self, path: &str) -> bool;
     /// The sorted names in a directory; none if it does not exist.
     fn list(&self, path: &str) -> Vec<String>;
+    /// The files that git tracks, although its rules ignore them.
+    fn tracked_despite_rules(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// Returns a new password, which has only letters and digits.
     fn new_secret(&self) -> String;
 }

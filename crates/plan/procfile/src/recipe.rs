@@ -141,7 +141,6 @@ impl Converter<'_> {
             lines.extend(part.install.iter().map(run));
         }
         lines.push(format!("{COPY} . ."));
-        lines.extend(late.iter().flat_map(|part| &part.install).map(run));
         let given = self
             .options
             .build_arguments
@@ -151,6 +150,7 @@ impl Converter<'_> {
         let public = public.filter(|name| PUBLIC_PREFIXES.iter().any(|it| name.starts_with(it)));
         let arguments = std::collections::BTreeSet::from_iter(given.chain(public));
         lines.extend(arguments.iter().map(|name| format!("ARG {name}")));
+        lines.extend(late.iter().flat_map(|part| &part.install).map(run));
         lines.extend(parts.iter().flat_map(|part| &part.build).map(run));
         let assets = &self.options.assets;
         lines.extend((!assets.is_empty()).then(|| format!("RUN mkdir -p {}", assets.join(" "))));
@@ -246,9 +246,17 @@ impl Converter<'_> {
         packages
     }
 
-    /// Those of `files` that the project has.
+    /// Those of `files` that the project has, and that its build gets.
     fn existing(&self, files: &[&str]) -> Vec<String> {
-        let found = files.iter().filter(|file| self.project.has(file));
+        let rules = self.text(".gitignore") + "\n" + &self.text(".dockerignore");
+        let is_ignored = |file: &str| {
+            rules
+                .lines()
+                .any(|it| it.trim().trim_start_matches(['*', '/']) == file)
+        };
+        let found = files
+            .iter()
+            .filter(|file| self.project.has(file) && !is_ignored(file));
         found.map(|file| (*file).to_owned()).collect()
     }
 

@@ -153,10 +153,7 @@ impl Converter<'_> {
                 .map(|name| format!("LoadCredential={name}\nEnvironmentFile=%d/{name}")),
         );
         lines.push("SyslogIdentifier=%N".to_owned());
-        let mounts = self.uploads.iter().map(|(path, volume)| {
-            format!("StateDirectory={volume}\nStateDirectoryMode=0700\nBindPaths=/var/lib/{volume}:{APP}/{path}")
-        });
-        lines.push(match Vec::from_iter(mounts).join("\n") {
+        lines.push(match self.service_mounts().join("\n") {
             mounts if mounts.is_empty() => "DynamicUser=yes".to_owned(),
             // a dynamic user could not write through a further mount of its directory
             mounts => format!(
@@ -180,21 +177,18 @@ impl Converter<'_> {
             self.credentials()
                 .map(|name| format!("EnvironmentFile=%d/{name}")),
         );
-        lines.extend(
-            self.uploads
-                .iter()
-                .map(|(path, volume)| format!("Volume={volume}:{path}:U,z")),
-        );
-        lines.push(format!("PodmanArgs=--stop-timeout={STOP_SECONDS}"));
+        let (mounts, preparations) = self.container_mounts();
+        lines.extend(mounts);
+        if self.options.earlier.values("StopTimeout=").next().is_none() {
+            lines.push(format!("# This overrides StopTimeout=, which podman 4.9 lacks.\nPodmanArgs=--stop-timeout={STOP_SECONDS}"));
+        }
         lines.extend(
             process
                 .skips_entrypoint
                 .then(|| "PodmanArgs=--entrypoint=".to_owned()),
         );
-        lines.push(
-            "# As process 1, many programs would ignore SIGTERM.\nRunInit=true\n\n[Service]"
-                .to_owned(),
-        );
+        let init = "# As process 1, many programs would ignore SIGTERM.\nRunInit=true\n\n[Service]";
+        lines.push([vec![init.to_owned()], preparations].concat().join("\n"));
         lines
     }
 

@@ -1,4 +1,8 @@
-//! The directories in which an application keeps files. Each is a volume.
+//! The directories in which an application keeps files.
+//!
+//! A unit has one replicated volume. The first directory is the whole volume, so that its data stays
+//! in place when a later conversion adds another. Each further directory is in [`FURTHER`], which the
+//! first one does not show.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +14,10 @@ use crate::{Converter, Place, Problem, safe_name};
 pub(crate) const EXPECTED: &str = "expected a directory without special characters, such as media";
 pub(crate) const EXPECTED_ABSOLUTE: &str = "expected the whole path in the container, such as /app/media, because the Dockerfile has no plain WORKDIR";
 
-/// The names of the volumes by their directories: absolute in an image, and relative otherwise.
+const FURTHER: &str = ".further-uploads";
+
+/// Each directory with its path in the volume, which is empty for the first. A directory is absolute
+/// in an image, and relative otherwise.
 pub(crate) type Uploads = BTreeMap<String, String>;
 
 /// The plain spelling of a directory; none if it is not valid.
@@ -24,11 +31,10 @@ pub(crate) fn plain(typed: &str) -> Option<String> {
 }
 
 impl Converter<'_> {
-    /// Gives each directory a volume. Those of the earlier conversion keep theirs, and with it their data.
+    /// Gives each directory a place in the volume. Those of the earlier conversion keep theirs, and with it their data.
     pub(crate) fn read_uploads(&mut self) -> Result<(), Problem> {
         let place = Place::of_file("--uploads");
         self.uploads = self.earlier_uploads()?;
-        let first = format!("{}-uploads", self.options.name);
         for typed in self.options.uploads.clone() {
             let path = plain(&typed).ok_or(place.says(EXPECTED))?;
             let directory = match &self.runtime {
@@ -45,11 +51,17 @@ impl Converter<'_> {
             if self.uploads.contains_key(&directory) {
                 continue;
             }
-            let mut names = [first.clone(), format!("{first}-{}", safe_name(&path))].into_iter();
+            let mut names = [String::new(), format!("{FURTHER}/{}", safe_name(&path))].into_iter();
             let name = names.find(|name| !self.uploads.values().any(|taken| taken == name));
             let name = name.ok_or(place.says(format!(
                 "{path} is too similar to another directory; rename one"
             )))?;
+            if !name.is_empty() && matches!(self.runtime, Runtime::Image(_)) {
+                self.note(
+                    place,
+                    format!("{path} needs podman 5.4 on the servers, as in Debian 13"),
+                );
+            }
             self.uploads.insert(directory, name);
             if !path.starts_with('/') && self.project.has(&path) {
                 let copy = format!(
@@ -68,28 +80,31 @@ impl Converter<'_> {
     }
 
     fn earlier_uploads(&self) -> Result<Uploads, Problem> {
-        let (earlier, prefix) = (
+        let (earlier, volume) = (
             &self.options.earlier,
             format!("{}-uploads", self.options.name),
         );
-        let mounts = |option| {
-            let values = earlier
-                .values(option)
-                .filter_map(|value| value.split_once(':'));
-            let own = values.filter(|(volume, _)| volume.starts_with(&prefix));
-            Uploads::from_iter(own.map(|(volume, target)| {
+        let read = |prefix: String, separator: &str| {
+            let mounts = earlier
+                .values(&prefix)
+                .filter_map(|rest| rest.split_once(separator));
+            Uploads::from_iter(mounts.map(|(inner, target)| {
                 let target = target
                     .strip_prefix(APP)
                     .map_or(target, |it| it.trim_start_matches('/'));
-                (
-                    target.split(':').next().unwrap_or(target).to_owned(),
-                    volume.to_owned(),
-                )
+                let target = target.split([':', ',']).next().unwrap_or(target);
+                (target.to_owned(), inner.trim_start_matches('/').to_owned())
             }))
         };
+        let of_services = read(format!("BindPaths=/var/lib/{volume}"), ":");
+        let mut of_containers = read(format!("Volume={volume}"), ":");
+        of_containers.extend(read(
+            format!("Mount=type=volume,source={volume},subpath="),
+            ",destination=",
+        ));
         let (own, other) = match self.runtime {
-            Runtime::Image(_) => (mounts("Volume="), mounts("BindPaths=/var/lib/")),
-            Runtime::Files => (mounts("BindPaths=/var/lib/"), mounts("Volume=")),
+            Runtime::Image(_) => (of_containers, of_services),
+            Runtime::Files => (of_services, of_containers),
         };
         match other.keys().next() {
             None => Ok(own),
@@ -100,6 +115,48 @@ impl Converter<'_> {
                 self.options.name
             ))),
         }
+    }
+
+    /// The lines of `[Service]` that give a shipped project its uploads.
+    pub(crate) fn service_mounts(&self) -> Vec<String> {
+        let volume = format!("{}-uploads", self.options.name);
+        let mount = |(path, inner): (&String, &String)| match inner.as_str() {
+            "" => {
+                let hidden = (self.uploads.len() > 1)
+                    .then(|| format!("\nInaccessiblePaths={APP}/{path}/{FURTHER}"));
+                format!(
+                    "StateDirectory={volume}\nStateDirectoryMode=0700\nBindPaths=/var/lib/{volume}:{APP}/{path}{}",
+                    hidden.unwrap_or_default()
+                )
+            }
+            _ => format!(
+                "StateDirectory={volume}/{inner}\nBindPaths=/var/lib/{volume}/{inner}:{APP}/{path}"
+            ),
+        };
+        self.uploads.iter().map(mount).collect()
+    }
+
+    /// The lines of `[Container]` for the uploads, and those of `[Service]` that create the directories.
+    pub(crate) fn container_mounts(&self) -> (Vec<String>, Vec<String>) {
+        let volume = format!("{}-uploads", self.options.name);
+        let (mut mounts, mut commands) = (Vec::new(), Vec::new());
+        for (path, inner) in &self.uploads {
+            if inner.is_empty() {
+                mounts.push(format!("Volume={volume}:{path}:U,z"));
+                mounts.extend(
+                    (self.uploads.len() > 1)
+                        .then(|| format!("Tmpfs={path}/{FURTHER}:ro,notmpcopyup")),
+                );
+            } else {
+                mounts.push(format!(
+                    "Mount=type=volume,source={volume},subpath={inner},destination={path},U=true"
+                ));
+                commands.push(format!(
+                    "ExecStartPre=/bin/sh -ec 'podman volume create --ignore {volume}; data=$$(podman volume mount {volume}); mkdir -p \"$$data/{inner}\"'"
+                ));
+            }
+        }
+        (mounts, commands)
     }
 
     /// The directories that are within the project, relative to it.

@@ -31,14 +31,9 @@ grep -F '***' ../said
 fails grep -F $TOKEN ../said
 has web /greeting hello
 
-# The same project gives the same image, even through the other machine's cache.
+# The same project gives the same image.
 apply apply --dry-run
 grep 'Using cache' ../said
-
-# A secret that a step has saved goes nowhere.
-echo 'cp /run/secrets/TOKEN saved' >build.sh
-fails apply apply
-grep 'has left the secret TOKEN in the image' ../said
 
 # An interrupted build ends with all its processes. The machines of a lab share one kernel, but not
 # their process IDs, so the build's machine is asked through a unit.
@@ -60,6 +55,14 @@ has web assets/app-1111.js one
 has web assets/app-2222.js two
 apply apply --dry-run
 
+# A secret that a step has saved goes nowhere.
+echo 'cp /run/secrets/TOKEN saved' >build.sh
+fails apply apply
+grep 'has left the secret TOKEN in the image' ../said
+TOKEN=the-next-secret fails apply apply
+grep 'has left the secret TOKEN in the image' ../said
+echo true >build.sh
+
 # If the worker fails with the new code, web returns to the old code too. The edits survive convert.
 echo three >index.html
 echo 'exit 1' >work.sh
@@ -69,6 +72,27 @@ grep -x Instances=1 deploy/shop/shop-web@.container
 grep -x After=shop-release.service deploy/shop/shop-web@.container
 fails apply apply
 has web index.html two
+
+# A second directory of uploads joins the first, which keeps its files and does not show the second's.
+mkdir ../album
+cd ../album || exit
+printf 'FROM localhost/base\nWORKDIR /app\nUSER 1000\nCMD ["httpd", "-f", "-p", "5000"]\n' >Dockerfile
+for runtime in '' --no-dockerfile; do
+    [ -z "$runtime" ] || echo 'web: busybox httpd -f -p $PORT' >Procfile
+    name=album${runtime:+-files}
+    fleetctl convert . "deploy/$name" $runtime --uploads avatars
+    fleetctl apply "deploy/$name"
+    fleetctl exec "$name-web" sh -c 'echo face >avatars/a'
+    fleetctl convert . "deploy/$name" $runtime --uploads invoices
+    fleetctl apply "deploy/$name"
+    fleetctl exec "$name-web" sh -c 'echo bill >invoices/b'
+    fleetctl restart "$name-web@1"
+    has "$name-web" avatars/a face
+    has "$name-web" invoices/b bill
+    fails fleetctl exec "$name-web" cat avatars/.further-uploads/invoices/b
+    echo "/deploy" | tee -a .dockerignore >>.fleetignore
+done
+cd ../shop || exit
 
 # A viewer builds nothing, and a limited user only in the namespace.
 echo 'exec sleep 1d' >work.sh

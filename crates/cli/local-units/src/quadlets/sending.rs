@@ -36,6 +36,23 @@ const PROCESSORS: [(&str, &str); 4] = [
     ("ppc64le", "powerpc64"),
 ];
 
+/// A build has left the secret with this ID in its image. The engine's cache has it too, and a later
+/// build with another value would reuse that layer unnoticed.
+#[derive(Debug)]
+pub(super) struct LeakedSecret(String);
+
+impl std::error::Error for LeakedSecret {}
+
+impl std::fmt::Display for LeakedSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "the build has left the secret {} in the image, which every user of the cluster could read; let no step write it to a file",
+            self.0
+        )
+    }
+}
+
 /// Sends each image of one command once.
 pub(super) struct Sender<'a> {
     client: &'a Client,
@@ -147,6 +164,7 @@ impl<'a> Sender<'a> {
                 log: None,
             };
             self.secrets.extend(request.secrets.clone());
+            os::program::find(program).context("a machine can build in its place only if all run 1.7.0 or later, and On= allows it")?;
             return engine.build(&request, &context).await;
         }
         warnings::apply_cluster_policy(self.client).await;
@@ -204,9 +222,13 @@ impl<'a> Sender<'a> {
             Ok(local) => {
                 self.check_platform(unit, quadlet, name, &local.platform)
                     .await?;
-                self.send(name, &local, stored.and_then(|old| old.sent_image()))
-                    .await
-                    .with_context(|| format!("cannot send the image {name}"))?
+                let sent = self
+                    .send(name, &local, stored.and_then(|old| old.sent_image()))
+                    .await;
+                if sent.as_ref().is_err_and(|error| error.is::<LeakedSecret>()) {
+                    Engine::forget(engine, name).await;
+                }
+                sent.with_context(|| format!("cannot send the image {name}"))?
             }
             Err(error) => {
                 let stored = stored
@@ -301,7 +323,7 @@ impl<'a> Sender<'a> {
             let value = value.trim_ascii();
             ensure!(
                 value.len() < MIN_SEARCHED_SECRET || !tree.contains(value)?,
-                "the build has left the secret {id} in the image, which every user of the cluster could read; let no instruction write it to a file"
+                LeakedSecret(id.clone())
             );
         }
         if !self.is_dry_run {

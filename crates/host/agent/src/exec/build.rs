@@ -28,7 +28,7 @@ pub(super) fn start(namespace: Option<&Namespace>) -> io::Result<(Streams, Proce
         format!(
             "Environment=CONTAINERS_STORAGE_CONF={directory}/storage.conf TMPDIR={directory}/tmp"
         ),
-        // for the secrets, which must not reach a disk
+        // for the files of the secrets, which end with the service
         format!("RuntimeDirectory={runtime}"),
         format!(
             "MemoryMax={}",

@@ -174,7 +174,13 @@ pub(super) fn validate(
     }
     // the names in a template still have their specifiers
     let count = if unit.is_template() {
-        written.len()
+        let is_inner = |name: &&String| {
+            let mut rests = written
+                .iter()
+                .filter_map(|outer| name.strip_prefix(outer.as_str()));
+            rests.any(|rest| rest.starts_with('/'))
+        };
+        std::collections::BTreeSet::from_iter(written.iter().filter(|name| !is_inner(name))).len()
     } else {
         requirements.volume_names().len()
     };

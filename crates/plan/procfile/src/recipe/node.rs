@@ -11,6 +11,16 @@ const FILE: &str = "package.json";
 /// The series with long-term support, in the order of preference.
 const SERIES: [&str; 7] = ["24", "22", "26", "20", "18", "16", "14"];
 
+/// What nvm calls them.
+const CODE_NAMES: [(&str, &str); 6] = [
+    ("fermium", "14"),
+    ("gallium", "16"),
+    ("hydrogen", "18"),
+    ("iron", "20"),
+    ("jod", "22"),
+    ("krypton", "24"),
+];
+
 const VERSION_FILES: [(&str, &str); 3] = [
     (".nvmrc", ""),
     (".node-version", ""),
@@ -37,6 +47,11 @@ fn package(converter: &Converter<'_>) -> Value {
     serde_json::from_str(&converter.text(FILE)).unwrap_or_default()
 }
 
+/// Whether the project uses Yarn 2 or later.
+fn has_modern_yarn(converter: &Converter<'_>) -> bool {
+    converter.text("yarn.lock").contains("__metadata:") || converter.project.has(".yarnrc.yml")
+}
+
 /// Whether a project in another language needs Node.js. Rails runs Yarn itself.
 pub(super) fn builds_assets(converter: &Converter<'_>) -> bool {
     let scripts = &package(converter)["scripts"];
@@ -52,7 +67,15 @@ pub(super) fn part(converter: &mut Converter<'_>) -> Part {
         place: advice::place_of(FILE, &text, "\"engines\""),
         text: range.to_owned(),
     });
-    let named = converter.named_version(&VERSION_FILES).or(engine);
+    let alias = converter.text(".nvmrc");
+    let alias = CODE_NAMES
+        .iter()
+        .find(|(name, _)| alias.trim().strip_prefix("lts/") == Some(name));
+    let alias = alias.map(|(_, series)| Named {
+        place: Place::new(".nvmrc", 1),
+        text: (*series).to_owned(),
+    });
+    let named = alias.or(converter.named_version(&VERSION_FILES)).or(engine);
     let range = named
         .as_ref()
         .map_or("", |it| it.text.trim_start_matches('v'));
@@ -69,7 +92,8 @@ pub(super) fn part(converter: &mut Converter<'_>) -> Part {
     let has_script = |name: &&str| package["scripts"][name].is_string();
     let needs_project = INSTALL_SCRIPTS.iter().any(has_script)
         || !package["workspaces"].is_null()
-        || ["pnpm-workspace.yaml", "patches", ".yarnrc.yml"]
+        || has_modern_yarn(converter)
+        || ["pnpm-workspace.yaml", "patches", "prisma"]
             .iter()
             .any(|it| converter.project.has(it))
         || ["\"file:", "\"link:"].iter().any(|it| text.contains(it));
@@ -139,16 +163,24 @@ fn installation(
     };
     let global = |package: &str| Some(format!("RUN npm install --global --force {package}"));
     if has("pnpm-lock.yaml") {
-        let is_old = converter
-            .text("pnpm-lock.yaml")
-            .starts_with("lockfileVersion: '6");
-        let version = pinned("pnpm").unwrap_or(if is_old { "8" } else { "10" }.to_owned());
+        let format = version::numbers(
+            converter
+                .text("pnpm-lock.yaml")
+                .lines()
+                .next()
+                .unwrap_or_default(),
+        );
+        let version = pinned("pnpm").unwrap_or_else(|| match format.first() {
+            Some(..=5) => "7".to_owned(),
+            Some(6) => "8".to_owned(),
+            _ => "10".to_owned(),
+        });
         (
             "pnpm",
             global(&format!("pnpm@{version}")),
             "pnpm install --frozen-lockfile --prod=false",
         )
-    } else if has("yarn.lock") && has(".yarnrc.yml") {
+    } else if has_modern_yarn(converter) {
         ("yarn", global("corepack"), "yarn install --immutable")
     } else if has("yarn.lock") {
         (
@@ -178,7 +210,7 @@ pub(super) fn default_web(converter: &Converter<'_>) -> Option<String> {
     let has_start =
         package(converter)["scripts"]["start"].is_string() || converter.project.has("server.js");
     // Yarn's later versions install no `node_modules` by default
-    let manager = if converter.project.has(".yarnrc.yml") {
+    let manager = if has_modern_yarn(converter) {
         "yarn"
     } else {
         "npm"

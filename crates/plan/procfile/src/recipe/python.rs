@@ -3,8 +3,9 @@
 use super::{Part, version};
 use crate::{Converter, Place, advice};
 
-/// The series in the order of preference. A project gets the latest patch release of its series.
-const SERIES: [&str; 6] = ["3.13", "3.14", "3.12", "3.11", "3.10", "3.9"];
+/// The series in the order of preference: packages that a project has pinned lack wheels for later ones.
+/// A project gets the latest patch release of its series.
+const SERIES: [&str; 6] = ["3.12", "3.13", "3.14", "3.11", "3.10", "3.9"];
 
 const VERSION_SOURCES: [(&str, &str); 7] = [
     (".python-version", ""),
@@ -16,7 +17,8 @@ const VERSION_SOURCES: [(&str, &str); 7] = [
     ("pyproject.toml", "python ="),
 ];
 
-const LIBRARIES: [(&str, &str); 7] = [
+const LIBRARIES: [(&str, &str); 8] = [
+    ("psycopg2-binary", "libpq-dev"),
     ("psycopg", "libpq-dev"),
     ("psycopg2", "libpq-dev"),
     ("mysqlclient", "default-libmysqlclient-dev"),
@@ -99,7 +101,12 @@ impl Converter<'_> {
             .map(str::to_owned)
             .into_iter()
             .chain(more.map(|it| format!("requirements/{it}")));
-        files.map(|file| self.text(&file) + "\n").collect()
+        let text: String = files.map(|file| self.text(&file) + "\n").collect();
+        let included = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("-r "))
+            .map(|it| it.trim().trim_start_matches("./"));
+        String::from_iter(included.map(|file| self.text(file) + "\n")) + &text
     }
 }
 
@@ -141,7 +148,8 @@ pub(super) fn part(converter: &mut Converter<'_>) -> Part {
                 "python {}manage.py collectstatic --noinput",
                 django.directory
             );
-            part.build.push(format!("{PLACEHOLDERS} {manage}"));
+            part.build
+                .push(format!("{PLACEHOLDERS} {}{manage}", settings(converter)));
             let names = Vec::from_iter(line.split(['"', '\'']).skip(1).step_by(2));
             if let [name] = names[..]
                 && line.contains("BASE_DIR")
@@ -164,15 +172,31 @@ pub(super) fn part(converter: &mut Converter<'_>) -> Part {
     part
 }
 
+/// Chooses the settings with which the application will run, because they decide how files are collected.
+fn settings(converter: &Converter<'_>) -> String {
+    const NAME: &str = "DJANGO_SETTINGS_MODULE";
+    let app: serde_json::Value =
+        serde_json::from_str(&converter.text("app.json")).unwrap_or_default();
+    let own = converter
+        .variables
+        .get(NAME)
+        .map(|(_, value)| value.as_str());
+    let module = own
+        .or(app["env"][NAME].as_str())
+        .or(app["env"][NAME]["value"].as_str());
+    let module = module.filter(|it| it.split('.').all(crate::is_name));
+    module.map(|it| format!("{NAME}={it} ")).unwrap_or_default()
+}
+
 /// Installs what the lock file names, with the program that has written it.
 fn installation(converter: &Converter<'_>) -> Part {
     let has = |file| converter.project.has(file);
     let requirements = converter.text("requirements.txt");
     let (tool, manifests, command) = if has("uv.lock") {
-        let command = "UV_PROJECT_ENVIRONMENT=/opt/venv uv sync --python /opt/venv --frozen --no-dev --no-cache";
-        ("uv", vec![], command)
+        let command = "UV_PROJECT_ENVIRONMENT=/opt/venv uv sync --python /opt/venv --locked --no-default-groups --no-cache";
+        ("uv", vec!["pyproject.toml", "uv.lock"], command)
     } else if has("poetry.lock") {
-        let command = "poetry install --only main --no-root --no-interaction --no-cache";
+        let command = "poetry install --only main --no-interaction --no-cache";
         ("poetry", vec!["pyproject.toml", "poetry.lock"], command)
     } else if has("Pipfile.lock") && !has("requirements.txt") {
         let command =
@@ -198,18 +222,31 @@ fn installation(converter: &Converter<'_>) -> Part {
     } else {
         return Part::default();
     };
-    let mut install = vec![command.to_owned()];
-    let mut manifests = converter.existing(&manifests);
-    if tool == "uv" && !converter.text("pyproject.toml").contains("[tool.uv.") {
-        install = vec![format!("{command} --no-install-project")];
-        manifests = converter.existing(&["pyproject.toml", "uv.lock"]);
-    }
-    let is_package = tool == "uv" && converter.text("pyproject.toml").contains("[build-system]");
+    let (project, pipfile) = (converter.text("pyproject.toml"), converter.text("Pipfile"));
+    let has_local_packages = [&project, &pipfile].iter().any(|it| {
+        it.contains("path =") || it.contains("path=") || it.contains("[tool.uv.workspace]")
+    });
+    let manifests = if has_local_packages {
+        Vec::new()
+    } else {
+        converter.existing(&manifests)
+    };
+    // the project itself is installed after its files are copied, if it is a package
+    let (without_project, is_package) = match tool {
+        _ if manifests.is_empty() => ("", false),
+        "uv" => (" --no-install-project", project.contains("[build-system]")),
+        "poetry" => (
+            " --no-root",
+            converter.project.has("src") || project.contains("[tool.poetry.scripts]"),
+        ),
+        _ => ("", false),
+    };
+    let install = vec![format!("{command}{without_project}")];
     Part {
         setup: Vec::from_iter(
             (!tool.is_empty()).then(|| format!("RUN pip install --no-cache-dir {tool}")),
         ),
-        build: Vec::from_iter((is_package && !manifests.is_empty()).then(|| command.to_owned())),
+        build: Vec::from_iter(is_package.then(|| command.to_owned())),
         manifests,
         install,
         ..Part::default()

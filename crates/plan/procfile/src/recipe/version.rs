@@ -98,7 +98,10 @@ fn satisfies(series: &[u32], clause: &str) -> bool {
     let all = numbers(clause);
     let (bound, further) = all.split_at(all.len().min(series.len()));
     let own = &series[..bound.len()];
-    match clause.split(|char: char| char.is_ascii_digit()).next() {
+    match clause
+        .split(|char: char| char.is_ascii_digit() || char == 'v')
+        .next()
+    {
         Some(">=" | ">") => own >= bound,
         Some("<=") => own <= bound,
         Some("<") => own < bound || (own == bound && further.iter().any(|it| *it > 0)),

@@ -4,12 +4,14 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use model::domain::Domain;
 use model::requirements::{DOMAIN, standard_spelling};
+use os::program::Run as _;
 use procfile::{Conversion, Dockerfile, Postgres, Project};
 use terminal::output;
 use uuid::Uuid;
@@ -261,6 +263,27 @@ impl Project for Directory {
         let names =
             os::file::entries(self.0.join(path)).flat_map(|it| it.file_name().into_string());
         Vec::from_iter(std::collections::BTreeSet::from_iter(names))
+    }
+
+    fn tracked_despite_rules(&self) -> Vec<String> {
+        let mut list = os::command!(
+            "git",
+            "-c",
+            "core.fsmonitor=false",
+            "ls-files",
+            "--cached",
+            "--ignored",
+            "--exclude-standard"
+        );
+        // without git or a repository, no file is tracked
+        let printed = list
+            .current_dir(&self.0)
+            .run_blocking(Duration::from_secs(60));
+        printed
+            .unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     fn new_secret(&self) -> String {

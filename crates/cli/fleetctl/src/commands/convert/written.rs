@@ -186,6 +186,11 @@ impl Written {
                     saved.display()
                 ));
             }
+            if self.directory.join(format!("{name}.d")).exists() {
+                output::eprint(&format!(
+                    "{name}.d now sets up podman, and not the program; move options such as Environment= to [Container]"
+                ));
+            }
             os::file::remove(path)?;
         }
         Ok(())

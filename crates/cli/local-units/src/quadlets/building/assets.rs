@@ -18,6 +18,9 @@ const OWN: &str = "/.fleet-assets";
 const BUILT: &str = "fleet.built";
 const DIRECTORIES: &str = "fleet.assets";
 
+/// The tag of the image as it was built.
+pub(super) const BUILT_TAG: &str = "fleet-built";
+
 /// The image that the unit has now.
 pub(super) struct Previous {
     name: String,
@@ -25,7 +28,7 @@ pub(super) struct Previous {
     directories: Vec<String>,
 }
 
-fn other_tag(image: &str, tag: &str) -> String {
+pub(super) fn other_tag(image: &str, tag: &str) -> String {
     let repository = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
     format!(
         "{}:{tag}",
@@ -70,7 +73,7 @@ impl Engine<'_> {
             ),
             _ => {}
         }
-        let new = other_tag(image, "fleet-built");
+        let new = other_tag(image, BUILT_TAG);
         self.tag(image, &new).await?;
         let mut lines = vec![format!("FROM {new}")];
         for directory in directories {

@@ -9,6 +9,7 @@ use os::command;
 use os::program::{Guard, Run};
 use tokio::process::Command;
 
+use super::assets::{BUILT_TAG, other_tag};
 use super::{Context, Request};
 
 /// The limit of a command that reads or names an image.
@@ -30,6 +31,19 @@ impl Engine<'_> {
     /// Whether the program is installed, and reaches its daemon or virtual machine.
     pub(crate) async fn is_usable(program: &str) -> bool {
         command!(program, "version").run(LIMIT).await.is_ok()
+    }
+
+    /// Removes an image. podman removes its cached steps with it, and Docker needs a command for that.
+    pub(crate) async fn forget(program: &str, image: &str) {
+        for name in [image, &other_tag(image, BUILT_TAG)] {
+            // the second name exists only with `Assets=`
+            _ = command!(program, "rmi", name).run(LIMIT).await;
+        }
+        if program == "docker" {
+            terminal::output::eprint(
+                "Docker's cache still has the image; run \"docker builder prune\"",
+            );
+        }
     }
 
     /// Builds a project of this computer.

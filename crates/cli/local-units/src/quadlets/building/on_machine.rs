@@ -14,13 +14,13 @@ use client::Client;
 use model::resources::format_size;
 use os::command;
 use os::program::{NO_LIMIT, Run};
-use quadlet::BUILDS_DIRECTORY;
+use quadlet::{BUILDS_DIRECTORY, SentImage};
 use terminal::output;
 
 use super::Engine;
 use super::engine::LIMIT;
 use super::remote::{END, Message, Outcome};
-use crate::quadlets::sending::send_built;
+use crate::quadlets::sending::{LeakedSecret, send_built};
 
 const STORAGE_VARIABLE: &str = "CONTAINERS_STORAGE_CONF";
 
@@ -64,7 +64,11 @@ pub async fn serve(client: &Client) -> Result<()> {
     };
     end_steps().await;
     remove_containers().await?;
-    if is_disk_full {
+    if is_disk_full
+        || result
+            .as_ref()
+            .is_err_and(|error| error.is::<LeakedSecret>())
+    {
         os::file::remove_all(directory)?;
     }
     trim(all).await?;
@@ -72,7 +76,7 @@ pub async fn serve(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the files of projects, and the storages beyond the limit.
+/// Deletes the files of projects, and the storages beyond the limit or on a disk without room.
 async fn trim(all: &Path) -> Result<()> {
     let storages = os::file::entries(all)
         .map(|it| it.path())
@@ -82,6 +86,14 @@ async fn trim(all: &Path) -> Result<()> {
     let mut total = 0;
     for storage in storages {
         os::file::remove_all(&storage.join("context"))?;
+        let temporary = os::file::entries(storage.join("tmp"));
+        for entry in temporary.filter(|it| {
+            !it.file_name()
+                .to_string_lossy()
+                .starts_with("buildah-cache")
+        }) {
+            os::file::remove_all(&entry.path())?;
+        }
         let printed = command!("du", "--summarize", "--block-size=1", &storage)
             .run(NO_LIMIT)
             .await?;
@@ -90,7 +102,8 @@ async fn trim(all: &Path) -> Result<()> {
             .next()
             .unwrap_or_default()
             .parse::<u64>()?;
-        if total > MAX_CACHE_BYTES {
+        let (free, reserve) = space(all)?;
+        if total > MAX_CACHE_BYTES || free < reserve {
             os::file::remove_all(&storage)?;
         }
     }
@@ -145,6 +158,16 @@ async fn build(client: &Client, directory: &Path) -> Result<Outcome> {
         ));
         for image in procfile::base_images(&request.dockerfile, &request.arguments) {
             copy_from_machine(&image).await?;
+        }
+        if let Some((id, files)) = request.earlier.filter(|_| !request.assets.is_empty()) {
+            // the cache may have lost the image with the previous assets
+            let has_it = command!("podman", "image", "exists", id.to_string())
+                .run(LIMIT)
+                .await
+                .is_ok();
+            if !has_it {
+                copy_from_machine(&SentImage { id, files }.reference()).await?;
+            }
         }
         engine.build_in(&request, &context, &dockerfile).await?;
         send_built(client, &request).await
@@ -233,10 +256,7 @@ async fn end_steps() {
 /// Fails when the disk has no more space than running units are left with.
 async fn watch_disk(directory: &Path) -> Result<Outcome> {
     loop {
-        let disk = nix::sys::statvfs::statvfs(directory)?;
-        let [size, free] =
-            [disk.blocks(), disk.blocks_available()].map(|it| bytes(it, disk.fragment_size()));
-        let reserve = (size / 10).clamp(RESERVE_BYTES.0, RESERVE_BYTES.1);
+        let (free, reserve) = space(directory)?;
         if free < reserve {
             bail!(
                 "less than {} are free in {}, which the running units need; make room there, or set On=here in [X-Build]",
@@ -246,6 +266,14 @@ async fn watch_disk(directory: &Path) -> Result<Outcome> {
         }
         tokio::time::sleep(DISK_INTERVAL).await;
     }
+}
+
+/// The free bytes of a disk, and how many must stay free.
+fn space(directory: &Path) -> io::Result<(u64, u64)> {
+    let disk = nix::sys::statvfs::statvfs(directory)?;
+    let [size, free] =
+        [disk.blocks(), disk.blocks_available()].map(|it| bytes(it, disk.fragment_size()));
+    Ok((free, (size / 10).clamp(RESERVE_BYTES.0, RESERVE_BYTES.1)))
 }
 
 /// The types of both numbers differ between Linux and macOS.

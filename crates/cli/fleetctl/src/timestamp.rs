@@ -90,6 +90,7 @@ pub(crate) fn parse_relative(text: &str, now: u64, zone: &TimeZone) -> Option<u6
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use jiff::tz::TimeZone;
 
     use super::format;

@@ -183,7 +183,7 @@ impl Agent {
             let message = format!("{} is no container; name a .container", quadlet.name);
             return Err(ExecError(message));
         }
-        if execution.main_pid != 0 && !quadlet.is_job() {
+        if execution.main_pid != 0 && !quadlet.is_job() && !service.start.separate {
             let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
             let podman = format!(
                 "{} {}",

@@ -11,6 +11,7 @@
 //! | `volume NAME UNIT IMAGE FREE_MIB` | adds a replicated volume |
 //! | `resolve NAME`, `service NAME` | prints the meaning for a command that takes an application, or one service |
 //! | `status NAME` | prints the verdict and the causes |
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 

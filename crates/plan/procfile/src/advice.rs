@@ -150,6 +150,24 @@ impl Converter<'_> {
         self.check_django();
     }
 
+    /// Names what an earlier conversion was given, and this one is not.
+    pub(crate) fn name_dropped_options(&mut self) {
+        for (prefix, option) in [
+            ("Domain=", "--domain"),
+            ("BuildArg=", "--build-arg"),
+            ("Secret=id=", "--build-secret"),
+        ] {
+            let name = |value: &str| value.split(['=', ',']).next().unwrap_or(value).to_owned();
+            let lines = self.result.files.values().flat_map(|text| text.lines());
+            let present =
+                BTreeSet::from_iter(lines.filter_map(|line| line.strip_prefix(prefix)).map(name));
+            let earlier = BTreeSet::from_iter(self.options.earlier.values(prefix).map(name));
+            for dropped in earlier.difference(&present) {
+                self.note(Place::of_file(option), format!("it no longer names {dropped}; unless you have added that to the units yourself, it is removed"));
+            }
+        }
+    }
+
     fn name_missing_variables(&mut self) {
         let Some(file) = EXAMPLES.into_iter().find(|file| self.project.has(file)) else {
             return;
@@ -211,7 +229,12 @@ impl Converter<'_> {
             let sqlite = SQLITE.iter().find(|it| libraries.contains(**it));
             keeps_sqlite = keeps_sqlite.or(sqlite.map(|it| place_of(file, &text, it)));
         }
-        let has_database = self.has_variable(|name| name == "DATABASE_URL");
+        let has_database = self.has_database_server();
+        let keeps_sqlite = self
+            .variables
+            .get("DATABASE_URL")
+            .map(|(place, _)| *place)
+            .or(keeps_sqlite);
         if let Some(place) = keeps_sqlite.filter(|_| !has_database && self.uploads.is_empty()) {
             self.note(place, "a database of SQLite is lost at each restart; keep its directory with --uploads, or use --postgres");
         }

@@ -251,6 +251,7 @@ pub fn convert(project: &dyn Project, options: Options) -> Result<Conversion, Pr
     converter.name_needs();
     converter.write_environment();
     converter.write_processes();
+    converter.name_dropped_options();
     converter.keep_secrets_out()?;
     Ok(converter.result)
 }

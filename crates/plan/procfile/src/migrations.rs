@@ -52,10 +52,15 @@ fn parts(command: &str) -> Vec<(&str, &'static str)> {
 }
 
 impl Converter<'_> {
+    /// Whether all processes share a database. Each container would have its own file of SQLite.
+    pub(crate) fn has_database_server(&self) -> bool {
+        let url = self.variables.get("DATABASE_URL");
+        let is_file = |url: &str| url.starts_with("sqlite") || url.starts_with("file:");
+        self.options.postgres.is_some() || url.is_some_and(|(_, url)| !is_file(url))
+    }
+
     pub(crate) fn separate_migrations(&mut self) {
-        let has_database =
-            self.options.postgres.is_some() || self.variables.contains_key("DATABASE_URL");
-        if has_database && !self.options.earlier.is_from_1_6 {
+        if self.has_database_server() && !self.options.earlier.is_from_1_6 {
             let names = self.processes.keys().filter(|name| *name != RELEASE);
             Vec::from_iter(names.cloned())
                 .iter()

@@ -1,5 +1,6 @@
 //! What an image or the servers must provide: programs, packages and a build.
 
+use crate::command::container_arguments;
 use crate::image::Image;
 use crate::runtime::{DEFAULT_PORT, Runtime};
 use crate::{Converter, Place, WEB};
@@ -76,6 +77,20 @@ impl Converter<'_> {
                 .iter()
                 .any(|it| text.contains(it))
         });
+        let chooses = script
+            .as_ref()
+            .is_some_and(|text| passes_on == Some(true) && !text.contains("$@"));
+        let needs_shell =
+            |command: &str| container_arguments(command, DEFAULT_PORT).starts_with("/bin/");
+        if chooses
+            && self
+                .processes
+                .values()
+                .filter_map(|it| it.command.as_deref())
+                .any(needs_shell)
+        {
+            self.note(entrypoint.place, "ENTRYPOINT gets a command with variables as \"/bin/sh -c COMMAND\"; let it run \"$@\", or read the variables itself");
+        }
         let drops_arguments = entrypoint.is_script || passes_on == Some(false);
         if drops_arguments && !self.options.earlier.is_from_1_6 {
             self.processes

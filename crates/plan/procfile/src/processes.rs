@@ -1,5 +1,6 @@
 //! Reads the `Procfile`: one `NAME: COMMAND` on each line.
 
+use crate::command::without_quoted_text;
 use crate::migrations::is_migration;
 use crate::runtime::Runtime;
 use crate::{Converter, Place, Problem, RELEASE, WEB, read, safe_name};
@@ -170,7 +171,11 @@ impl Converter<'_> {
             .trim_end()
             .chars()
             .all(|char| char.is_ascii_alphanumeric() || "-_".contains(char));
-        let (name, command) = (safe_name(name), command.trim());
+        let comment = without_quoted_text(command).replace('\t', " ").find(" #");
+        let (name, command) = (
+            safe_name(name),
+            command[..comment.unwrap_or(command.len())].trim(),
+        );
         let is_defined = self.processes.contains_key(&name);
         if !is_name || name.is_empty() || command.is_empty() {
             self.report(

@@ -152,8 +152,16 @@ impl Converter<'_> {
         lines.extend(arguments.iter().map(|name| format!("ARG {name}")));
         lines.extend(late.iter().flat_map(|part| &part.install).map(run));
         lines.extend(parts.iter().flat_map(|part| &part.build).map(run));
-        let assets = &self.options.assets;
-        lines.extend((!assets.is_empty()).then(|| format!("RUN mkdir -p {}", assets.join(" "))));
+        // podman would create the parents of a mount for root
+        let uploads = self
+            .options
+            .uploads
+            .iter()
+            .filter_map(|it| crate::uploads::plain(it));
+        let inner = uploads.filter(|path| !path.starts_with('/'));
+        let directories =
+            Vec::from_iter(self.options.assets.iter().cloned().chain(inner)).join(" ");
+        lines.extend((!directories.is_empty()).then(|| format!("RUN mkdir -p {directories}")));
         // a secret exists only while one instruction runs
         let ids = self
             .options

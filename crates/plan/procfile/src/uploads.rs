@@ -48,6 +48,21 @@ impl Converter<'_> {
                 }
                 Runtime::Files => path.clone(),
             };
+            if self.project.has(&path) && self.project.read(&path) != Ok(None) {
+                return Err(place.says(format!(
+                    "{path} is a file; move it to a directory of its own, and name that"
+                )));
+            }
+            // after a change of WORKDIR, the directory keeps its data
+            let workdir = directory.strip_suffix(&path).unwrap_or_default();
+            let has_moved =
+                |old: &&String| old.ends_with(&format!("/{path}")) && !old.starts_with(workdir);
+            if let Some(old) = self.uploads.keys().find(has_moved).cloned()
+                && !self.uploads.contains_key(&directory)
+                && let Some(inner) = self.uploads.remove(&old)
+            {
+                self.uploads.insert(directory.clone(), inner);
+            }
             if self.uploads.contains_key(&directory) {
                 continue;
             }

@@ -35,8 +35,7 @@ has web /greeting hello
 apply apply --dry-run
 grep 'Using cache' ../said
 
-# An interrupted build ends with all its processes. The machines of a lab share one kernel, but not
-# their process IDs, so the build's machine is asked through a unit.
+# An interrupted build ends with all its processes. A global unit looks for them on each machine.
 printf '[Service]\nExecStart=/bin/sleep 1d\n[X-Fleet]\nGlobal=yes\n' >../everywhere.service
 fleetctl start --block-attempts 30 ../everywhere.service
 steps() { for machine in m1 m2; do fleetctl exec --machine $machine everywhere pgrep -xf 'sleep 4321' || true; done; }
@@ -46,13 +45,19 @@ until [ -n "$(steps 2>/dev/null)" ]; do kill -0 $!; sleep 0.2; done
 kill $!
 while [ -n "$(steps)" ]; do sleep 0.2; done
 
-# A release keeps the assets of the one before.
+# A release keeps the assets of the one before, and ends no command in a separate container.
+mkfifo ../input
+fleetctl exec --separate web sh -c 'echo begun; cat' <../input >../task &
+exec 3>../input
+until grep begun ../task; do kill -0 $!; sleep 0.2; done
 echo true >build.sh
 rm assets/*
 echo two | tee index.html >assets/app-2222.js
 apply apply
 has web assets/app-1111.js one
 has web assets/app-2222.js two
+exec 3>&-
+wait $!
 apply apply --dry-run
 
 # A secret that a step has saved goes nowhere.

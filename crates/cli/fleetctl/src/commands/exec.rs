@@ -35,6 +35,9 @@ pub(crate) struct Options {
     /// Enter the container that the service runs with "docker run" or "podman run"
     #[arg(long)]
     container: bool,
+    /// Run in a new container of a Quadlet, so that a release does not end the command
+    #[arg(long, conflicts_with = "container")]
+    separate: bool,
     /// Service, container, process or domain
     unit: String,
     /// Program and arguments; by default a shell
@@ -75,6 +78,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         command: options.command.clone(),
         terminal,
         container: options.container,
+        separate: options.separate,
     };
     let context = || format!("Error running a command in {unit}");
     let started = client.exec(&unit, &machine, start).await;

@@ -78,6 +78,7 @@ fn with_previous(
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use model::content::{Content, Digest};
 
     use super::*;

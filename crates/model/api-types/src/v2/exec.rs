@@ -35,6 +35,9 @@ pub struct Start {
     /// Whether to run it in the container that an ordinary service runs with `docker` or `podman`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub container: bool,
+    /// Whether to run it in a new container of a Quadlet, which an update of the unit does not end.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub separate: bool,
 }
 
 /// The terminal of a client.
@@ -178,6 +181,7 @@ mod tests {
                 command: vec!["psql".to_owned()],
                 terminal: Some(Terminal::default()),
                 container: true,
+                separate: false,
             }),
             Frame::Input(vec![0, 255, b'\n']),
             Frame::Input(Vec::new()),

@@ -129,6 +129,12 @@ pub(super) fn part(converter: &mut Converter<'_>) -> Part {
     let series = version::choose(named.as_ref().map_or("", |it| &it.text), &SERIES);
     let (image, origin) = converter.language_image("python", (&series, named.as_ref()), &[3, 8]);
     let dependencies = converter.python_dependencies();
+    if named.is_none() && converter.text("requirements.txt").contains("==") {
+        let message = format!(
+            "the project names no version of Python, and gets {series}; if a pinned package cannot be built, choose an earlier one in FROM"
+        );
+        converter.note(Place::of_file("requirements.txt"), message);
+    }
     let mut part = Part {
         image,
         origin,

@@ -29,8 +29,7 @@ const ADDON_PACKAGES: &str =
 /// The release that stands in for the images of Python and Node.js, with all packages that a written
 /// Dockerfile installs.
 pub(crate) const WITH_LANGUAGES: &str = "trixie-languages";
-const LANGUAGE_PACKAGES: &str =
-    "build-essential,ca-certificates,git,pkg-config,python3,python3-venv,python-is-python3,nodejs";
+const LANGUAGE_PACKAGES: &str = "build-essential,ca-certificates,git,libpq-dev,pkg-config,python3,python3-venv,python-is-python3,nodejs";
 
 /// The release with Docker and its Compose, and its further packages.
 pub(crate) const WITH_COMPOSE: &str = "trixie-docker";

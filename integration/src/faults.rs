@@ -68,6 +68,14 @@ impl Machine {
         self.interface.connect(false)
     }
 
+    /// Limits the machine's link to this many megabits per second, until its power is cut.
+    ///
+    /// # Errors
+    /// The machine is off.
+    pub fn slow_down(&self, megabits: u32) -> Result<()> {
+        self.interface.limit_rate(megabits)
+    }
+
     /// Reconnects the machine to the network.
     ///
     /// # Errors

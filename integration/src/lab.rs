@@ -15,7 +15,7 @@ use crate::machine::Machine;
 use crate::network::LabNetwork;
 use crate::nspawn::Booting;
 use crate::record::{self, Record};
-use crate::release::{BARE, Release, WITH_ADDONS, WITH_COMPOSE, WITH_PODMAN};
+use crate::release::{BARE, Release, WITH_ADDONS, WITH_COMPOSE, WITH_PODMAN, WITH_TWO_POSTGRES};
 use crate::{Uplink, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
@@ -119,6 +119,14 @@ impl Lab {
         self.record.release = Some(WITH_ADDONS.to_owned());
         self.record.write()?;
         Ok(self)
+    }
+
+    /// Makes the machines run Debian 13 with Patroni, and with PostgreSQL 15 beside its own 17.
+    ///
+    /// # Errors
+    /// The lab has machines of another kind, or the release cannot be created.
+    pub fn with_two_postgres(self) -> Result<Lab> {
+        self.with_release(WITH_TWO_POSTGRES.to_owned())
     }
 
     /// Makes the machines run Debian 13 with Docker and Docker Compose.

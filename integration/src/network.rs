@@ -194,6 +194,20 @@ impl NetworkInterface {
             .try_for_each(|port| self.lab.ip(&format!("link set {port} {state}")))
     }
 
+    /// Limits both directions of the link.
+    pub(crate) fn limit_rate(&self, megabits: u32) -> Result<()> {
+        let ends = [
+            (&self.lab.namespace, self.port.as_str()),
+            (&self.namespace, "host0"),
+        ];
+        ends.iter().try_for_each(|(namespace, device)| {
+            ip(&format!(
+                "netns exec {namespace} tc qdisc replace dev {device} root \
+                 tbf rate {megabits}mbit burst 64k latency 50ms"
+            ))
+        })
+    }
+
     /// The ends of the machine's cables in the lab's namespace.
     fn ports(&self) -> impl Iterator<Item = String> {
         let private = self.router_port.filter(|it| it.uplink == Uplink::Private);

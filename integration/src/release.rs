@@ -26,6 +26,16 @@ pub(crate) const WITH_ADDONS: &str = "trixie-addons";
 const ADDON_PACKAGES: &str =
     "postgresql,redis-server,caddy,git,openssl,python3,curl,ca-certificates";
 
+/// Debian 13 after an upgrade from Debian 12: with Patroni, PostgreSQL 17, and the earlier 15.
+pub(crate) const WITH_TWO_POSTGRES: &str = "trixie-postgres";
+const POSTGRES_PACKAGES: &str = "postgresql,patroni,pgbackrest,python3-cryptography,python3-etcd,\
+     python3-cffi-backend,btrfs-progs,restic,rsync,openssh-sftp-server,openssl,ca-certificates";
+const EARLIER_POSTGRES: &str = r#"cd "$0"
+    echo "deb $1 bookworm main" >etc/apt/sources.list.d/earlier.list
+    printf '#!/bin/sh\nexit 101\n' >usr/sbin/policy-rc.d; chmod +x usr/sbin/policy-rc.d
+    mount --bind /etc/ssl/certs etc/ssl/certs; mount --bind /etc/apt/apt.conf.d etc/apt/apt.conf.d
+    chroot . sh -ec 'apt-get update; apt-get install --yes --no-install-recommends postgresql-15'"#;
+
 /// The release that stands in for the images of Python and Node.js, with all packages that a written
 /// Dockerfile installs.
 pub(crate) const WITH_LANGUAGES: &str = "trixie-languages";
@@ -119,6 +129,7 @@ impl Release {
                 "trixie",
                 format!("{PACKAGES},{PODMAN_PACKAGES},{ADDON_PACKAGES}"),
             ),
+            WITH_TWO_POSTGRES => ("trixie", format!("{PACKAGES},{POSTGRES_PACKAGES}")),
             WITH_LANGUAGES => ("trixie", LANGUAGE_PACKAGES.to_owned()),
             WITH_COMPOSE => ("trixie", format!("{PACKAGES},{COMPOSE_PACKAGES}")),
             WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
@@ -146,6 +157,11 @@ impl Release {
             // an older debootstrap does not know the name of a newer release
             .args([&host_mirror()?, "sid"]);
         shell::read(&mut command).with_context(|| format!("installing Debian {codename}"))?;
+        if codename == WITH_TWO_POSTGRES {
+            let mut command = Command::new("unshare");
+            command.args(["--mount", "sh", "-ec", EARLIER_POSTGRES]);
+            shell::read(command.arg(&unfinished).arg(host_mirror()?))?;
+        }
         // bare machines would copy the downloaded packages
         fs::remove_dir_all(unfinished.join("var/cache/apt/archives"))?;
         fs::rename(&unfinished, &release.root)

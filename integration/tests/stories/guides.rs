@@ -189,7 +189,7 @@ fn postgres() -> Result<()> {
         "Deploy it",
         "Move the primary",
         "Backups",
-        "Return to an earlier time",
+        "Point-in-time recovery",
     ];
     follow(&cluster, "postgres", &sections)?;
     wait_for_output(&cluster, "resolve pg", "3 of 3 ready")?;

@@ -23,6 +23,7 @@ mod container_engine;
 mod contents;
 mod costs;
 mod credentials;
+mod databases;
 mod deployments;
 mod duplicate_machine_id;
 mod etcd_rights;

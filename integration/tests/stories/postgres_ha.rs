@@ -3,6 +3,7 @@
 //! With `--nocapture`, the stories print for how long no client could write.
 
 mod archive;
+mod faults;
 mod recovery;
 
 use std::collections::BTreeSet;
@@ -82,11 +83,12 @@ fn wait_for_order(cluster: &Cluster) -> Result<f64> {
 }
 
 /// Does something while the clients write, and checks that the primary then has all their orders.
+/// Returns the longest time without an order, in seconds.
 fn keeps_orders(
     database: &Database<'_>,
     name: &str,
     action: impl FnOnce(&Machine) -> Result<()>,
-) -> Result<()> {
+) -> Result<f64> {
     let (cluster, primary) = (database.cluster, wait_until_complete(database)?);
     let start = wait_for_order(cluster)?;
     action(primary).map_err(|error| anyhow!("{name}: {error:#}\n{}", journals(cluster)))?;
@@ -104,8 +106,9 @@ fn keeps_orders(
     );
     let pairs = orders.windows(2).filter(|it| it[0].0 >= start);
     let pauses = pairs.map(|it| it[1].0 - it[0].0).filter(|it| *it >= 1.0);
-    println!("{name}: no writes for {:.1?} s", Vec::from_iter(pauses));
-    Ok(())
+    let pauses = Vec::from_iter(pauses);
+    println!("{name}: no writes for {pauses:.1?} s");
+    Ok(pauses.into_iter().fold(0.0, f64::max))
 }
 
 fn standbys<'a>(cluster: &'a Cluster, primary: &Machine) -> Result<[&'a Machine; 2]> {
@@ -156,6 +159,9 @@ fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
         })?;
         keeps_orders(database, "hanging fleetd of the primary", |primary| {
             hang_until_replaced(cluster, primary)
+        })?;
+        keeps_orders(database, "hanging postmaster", |primary| {
+            faults::hang_postmaster(database, primary)
         })?;
         keeps_orders(database, "power cut of all machines", |_| {
             let machines = cluster.lab.machines();
@@ -212,10 +218,11 @@ fn postgres_switches_over_before_maintenance() -> Result<()> {
                 .read(["systemctl", "kill", "--signal=CONT", "pg"])
                 .map(drop)
         })
+        .map(drop)
     })
 }
 
-/// Returns the other machine through which the Patroni of `member` sends its requests and its watch.
+/// Returns the machine through which the Patroni of `member` sends its requests and its watch.
 fn way_to_store<'a>(cluster: &'a Cluster, member: &Machine) -> Result<&'a Machine> {
     let sockets = member.read(["ss", "-Htnp", "state", "established", "dport", "7443"])?;
     let of_patroni = sockets.lines().filter(|it| it.contains("patroni"));
@@ -225,17 +232,26 @@ fn way_to_store<'a>(cluster: &'a Cluster, member: &Machine) -> Result<&'a Machin
     way.with_context(|| sockets.clone())
 }
 
-/// After a restart of its own fleetd, Patroni stays with that of another machine.
+/// Patroni chooses any machine, and leaves it when its fleetd ends.
 fn a_standby_takes_over_although_it_watches_through_the_hanging_fleetd() -> Result<()> {
     run_story("patroni-watch-s", 3, Backing::EmbeddedStore, |cluster| {
         let database = &deploy(cluster)?;
         let [standby, _] = standbys(cluster, wait_until_complete(database)?)?;
-        standby.read(["systemctl", "kill", "--signal=KILL", "fleet"])?;
-        standby.read(["systemctl", "stop", "fleet"])?;
-        let way = wait_for("another way to the store", TIMEOUT, || {
-            way_to_store(cluster, standby)
-        })?;
-        standby.read(["systemctl", "start", "fleet"])?;
+        let find_way = || {
+            wait_for("a way to the store", TIMEOUT, || {
+                way_to_store(cluster, standby)
+            })
+        };
+        if find_way()?.name() == standby.name() {
+            standby.read(["systemctl", "kill", "--signal=KILL", "fleet"])?;
+            standby.read(["systemctl", "stop", "fleet"])?;
+            wait_for("another way to the store", TIMEOUT, || {
+                ensure!(way_to_store(cluster, standby)?.name() != standby.name());
+                Ok(())
+            })?;
+            standby.read(["systemctl", "start", "fleet"])?;
+        }
+        let way = find_way()?;
         wait_until_complete(database)?;
         cluster.fleetctl(&format!("move db {}", way.name()))?;
         let [first, second] = standbys(cluster, way)?.map(Machine::name);
@@ -250,6 +266,7 @@ fn a_standby_takes_over_although_it_watches_through_the_hanging_fleetd() -> Resu
             ensure!(cluster.wait_active(DB)? == standby.name());
             Ok(())
         })
+        .map(drop)
     })
 }
 

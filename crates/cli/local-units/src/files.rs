@@ -8,6 +8,8 @@
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
 //! | `excludes` | the files that `.fleetignore` keeps off the cluster |
 //! | `git_ignored` | the files that travel although git ignores them |
+//! | `addons` | the programs that come with fleetctl, such as `@postgres` |
+//! | `postgres_version` | the major version that these programs run |
 //! | `assets` | adds the assets of the previous release |
 //! | `own_files` | Flotilla's own keys and backups, which are never shipped |
 //! | `warnings` | secrets among the files, and scripts that cannot run |
@@ -18,6 +20,7 @@
 //! | `changes` | how the files of two versions differ |
 //! | `download` | writes the files of a version to a directory |
 
+mod addons;
 mod assets;
 mod changes;
 mod directory;
@@ -27,6 +30,7 @@ mod excludes;
 pub(crate) mod git_ignored;
 mod mounts;
 mod own_files;
+mod postgres_version;
 mod python;
 mod scan;
 mod summary;

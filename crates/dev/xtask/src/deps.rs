@@ -169,12 +169,14 @@ pub(crate) fn ensure_lab() -> Result<()> {
     ensure(&[BUILD, LAB])
 }
 
-/// Installs what the tests of the crates need: the packages of [`ensure_lab`], and Compose's schema.
+/// Installs what the tests of the crates need: the packages of [`ensure_lab`], the linters of
+/// scripts, and Compose's schema.
 ///
 /// # Errors
 /// As [`ensure`], or pip fails.
 pub(crate) fn ensure_tests() -> Result<()> {
     ensure_lab()?;
+    crate::test::addons::install_linters()?;
     let directory = target_dir().join("tmp/compose-schema");
     let packages = directory.join("packages");
     if !packages.exists() {

@@ -1,5 +1,6 @@
 //! `cargo xtask test`: checks the format and the lints, and runs the tests.
 
+pub(crate) mod addons;
 mod crates;
 mod parts;
 pub(crate) mod programs;
@@ -70,6 +71,7 @@ fn run_main_checks(quick: bool) -> Result<()> {
     }
     step("format", check_format)?;
     step("licenses", licenses::check)?;
+    step("programs of add-ons", addons::check)?;
     // machines use the host's /usr, which must not change while they run
     let install = || {
         if quick {

@@ -90,6 +90,9 @@ pub struct Machine {
     /// The version of its podman; none if it has no podman, and in earlier releases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub podman: Option<PodmanVersion>,
+    /// The major versions of PostgreSQL whose server it has from Debian's packages.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub postgres: BTreeSet<u16>,
     /// Whether other members may end the lease early if the machine answers none of their probes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub early_expiry: bool,
@@ -175,6 +178,7 @@ impl Machine {
             own_addresses: BTreeSet::new(),
             unusable_addresses: BTreeSet::new(),
             podman: None,
+            postgres: BTreeSet::new(),
             early_expiry: false,
             witness: false,
             zone: String::new(),

@@ -16,7 +16,7 @@ use crate::request::Files;
 use crate::unfinished::unfinished_units;
 use crate::{PlanError, Request};
 use model::deployment::{Action, Before, Content, DeployedUnit, Deployment, SetRecord};
-use model::requirements::{instance_file, instances};
+use model::requirements::{UpdatePolicy, instance_file, instances};
 use model::{Activity, Cluster, DesiredState, Kind, Rollout, Unit, UnitState, UpdateAction};
 
 /// Returns the units of the deployment, ordered by name, and the reasons to refuse it. `hashes` are
@@ -279,7 +279,9 @@ impl Comparison<'_> {
         let requested = self.request.units.get(&unit.name);
         let has_requested_state = requested.is_some_and(|requested| requested.state.is_some());
         let joins_set = !planned.outside && unit.set.as_ref() != Some(&self.request.set);
-        if has_requested_state && is_down(self.cluster, unit) {
+        let file = self.file(unit.hash);
+        let retries = file.is_none_or(|file| UpdatePolicy::retries(&unit.name, file));
+        if has_requested_state && retries && is_down(self.cluster, unit) {
             Action::Retry
         } else if joins_set {
             Action::Adopt

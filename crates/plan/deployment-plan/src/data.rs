@@ -9,8 +9,10 @@ use model::deployment::{
     UnitBackup,
 };
 use model::protocol::{DATA_STEPS, SET_ASIDE};
+use model::requirements::{SECTION, VOLUME_SIZE};
 use model::volume::State;
 use model::{Cluster, DesiredState, Kind, Phase, Progress, Requirements};
+use unitfile::UnitName;
 
 use crate::request::Files;
 use crate::{PlanError, Request, UndoError};
@@ -33,12 +35,7 @@ pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -
         let is_wanted = has_data && requirements(unit)?.volumes?.backup_before_deployment;
         is_wanted.then_some(UnitBackup::new(unit.name.clone(), names.first()?.clone()))
     };
-    let changes_job = std::cell::LazyCell::new(|| {
-        let changed = content.units.iter().filter(|unit| unit.action.is_change());
-        changed
-            .filter_map(requirements)
-            .any(|requirements| requirements.is_job)
-    });
+    let changes_job = std::cell::LazyCell::new(|| changes_job(content, files));
     let units = content
         .units
         .iter()
@@ -48,8 +45,41 @@ pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -
         .collect()
 }
 
+/// Whether a deployment gives a unit more space, and neither it nor a job could change its data. A
+/// full volume has no room for the snapshot of a backup, which must not hold up the remedy.
+fn only_enlarges(cluster: &Cluster, content: &Content, files: &Files, unit: &UnitName) -> bool {
+    let versions = || {
+        let old = &cluster.files.get(&cluster.units.get(unit)?.hash)?.file;
+        Some((old, files.get(&content.unit(unit.as_str())?.hash)?))
+    };
+    versions().is_some_and(|(old, new)| {
+        let [old_rest, new_rest] = [old, new].map(|file| file.without(SECTION, VOLUME_SIZE));
+        old != new && old_rest.means_the_same(&new_rest) && !changes_job(content, files)
+    })
+}
+
+fn changes_job(content: &Content, files: &Files) -> bool {
+    let mut changed = content.units.iter().filter(|unit| unit.action.is_change());
+    changed.any(|unit| {
+        let file = files.get(&unit.hash);
+        file.is_some_and(|file| Requirements::from_unit_file(&unit.name, file).is_job)
+    })
+}
+
 /// The steps before the services of a deployment change.
-pub(crate) fn steps(cluster: &Cluster, request: &Request, due: &[UnitBackup]) -> Vec<DataStep> {
+pub(crate) fn steps(
+    cluster: &Cluster,
+    request: &Request,
+    (content, files): (&Content, &Files),
+    due: &[UnitBackup],
+) -> Vec<DataStep> {
+    let required = |backup: UnitBackup| {
+        if only_enlarges(cluster, content, files, &backup.unit) {
+            DataTask::AttemptBackup(backup)
+        } else {
+            DataTask::BackUp(backup)
+        }
+    };
     let (due, restores) = (due.iter().cloned(), || request.restores.iter().cloned());
     let tasks: Vec<DataTask> = match request.backups {
         _ if !request.restores.is_empty() => restores()
@@ -60,7 +90,7 @@ pub(crate) fn steps(cluster: &Cluster, request: &Request, due: &[UnitBackup]) ->
         _ if cluster.machine_without(DATA_STEPS).is_some() => Vec::new(),
         BackupPolicy::Skip => Vec::new(),
         BackupPolicy::Attempt => due.map(DataTask::AttemptBackup).collect(),
-        BackupPolicy::Require => due.map(DataTask::BackUp).collect(),
+        BackupPolicy::Require => due.map(required).collect(),
     };
     tasks.into_iter().map(DataStep::from).collect()
 }

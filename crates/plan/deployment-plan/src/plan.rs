@@ -103,7 +103,7 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
     };
     let files = files_of(&content, &files, cluster);
     let backups = due_backups(cluster, &content, &files);
-    deployment.steps = steps(cluster, request, &backups);
+    deployment.steps = steps(cluster, request, (&content, &files), &backups);
     Ok(Plan {
         set: Arc::clone(&request.set),
         effect,

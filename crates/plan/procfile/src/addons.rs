@@ -28,7 +28,7 @@ const POSTGRES: Addon = Addon {
     first_port: 15000,
     files: &[
         ("@NAME@.service", include_str!("addons/postgres.service")),
-        ("bin/postgres", include_str!("addons/postgres.sh")),
+        ("postgresql.conf", include_str!("addons/postgresql.conf")),
         (
             "credentials/@NAME@.env",
             include_str!("addons/postgres.env"),
@@ -63,7 +63,52 @@ const REDIS: Addon = Addon {
     ],
 };
 
+/// The extensions that only a superuser may create: each with the words by which a project's
+/// dependencies or schema ask for it, and the end of its package's name.
+const EXTENSIONS: [(&str, &[&str], Option<&str>); 3] = [
+    ("pg_stat_statements", &["pg_stat_statements"], None),
+    ("postgis", &["postgis", "geoalchemy"], Some("postgis-3")),
+    (
+        "vector",
+        &["pgvector", "extension \"vector\""],
+        Some("pgvector"),
+    ),
+];
+
+/// The files with these words, beside Python's dependencies.
+const SCHEMA_FILES: [&str; 5] = [
+    "Gemfile",
+    "db/schema.rb",
+    "db/structure.sql",
+    "go.mod",
+    "package.json",
+];
+
 impl Converter<'_> {
+    /// Lets the unit of the database create the extensions that the application may not create.
+    fn add_extensions(&mut self, unit: &str) {
+        let files = SCHEMA_FILES.map(|path| self.text(path)).join("\n");
+        let text = (files + &self.python_dependencies()).to_lowercase();
+        let lines = || text.lines().filter(|it| !it.trim_start().starts_with('#'));
+        let is_used = |word: &&str| lines().any(|line| line.contains(word));
+        let mut names = Vec::new();
+        for (name, _, package) in EXTENSIONS.iter().filter(|it| it.1.iter().any(is_used)) {
+            names.push(*name);
+            if let Some(package) = package {
+                let message = format!(
+                    "the project uses the extension {name}; each server needs the package \
+                     postgresql-VERSION-{package}"
+                );
+                self.note(Place::of_file("--postgres"), message);
+            }
+        }
+        let file = self.result.files.get_mut(&format!("{unit}.service"));
+        if let Some(text) = file.filter(|_| !names.is_empty()) {
+            let line = format!("Environment=\"POSTGRES_EXTENSIONS={}\"\n", names.join(" "));
+            *text = text.replace("Environment=PATH", &(line + "Environment=PATH"));
+        }
+    }
+
     pub(crate) fn addons(&self) -> impl Iterator<Item = &'static Addon> + use<> {
         let postgres = self.options.postgres.map(|kind| match kind {
             Postgres::Volume => &POSTGRES,
@@ -91,6 +136,9 @@ impl Converter<'_> {
             }
             if addon.suffix == PATRONI.suffix && self.options.postgres == Some(Postgres::Patroni) {
                 self.write_patroni(port);
+            }
+            if addon.suffix == POSTGRES.suffix {
+                self.add_extensions(&name);
             }
             self.result
                 .packages

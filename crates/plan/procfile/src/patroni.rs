@@ -1,6 +1,6 @@
-//! Gives an application its own copy of the example `postgres-ha`, with other names and ports.
+//! Gives an application the units of the example `postgres-ha`, with other names and ports.
 
-use crate::Converter;
+use crate::{Converter, Place};
 
 macro_rules! example {
     ($($path:literal,)*) => {
@@ -9,23 +9,6 @@ macro_rules! example {
 }
 
 const FILES: &[(&str, &str)] = example![
-    "bin/archive",
-    "bin/backrest.py",
-    "bin/check",
-    "bin/import",
-    "bin/member.py",
-    "bin/patroni",
-    "bin/pgbackrest-push",
-    "bin/postgres.py",
-    "bin/primary",
-    "bin/promote",
-    "bin/recovery.py",
-    "bin/replacement.py",
-    "bin/require-standby",
-    "bin/restore",
-    "bin/settings.py",
-    "bin/start",
-    "bin/take-over",
     "credentials/pg-archive.env",
     "credentials/pg.env",
     "credentials/pg.store-login",
@@ -35,6 +18,9 @@ const FILES: &[(&str, &str)] = example![
     "pg-at@.service",
     "pg-backup.service",
     "pg-backup.timer",
+    "pg-files.service",
+    "pg-setup.service",
+    "pg-watch.service",
     "pg.service",
 ];
 
@@ -46,15 +32,23 @@ const PASSWORDS: [&str; 4] = ["{{superuser}}", "{{replication}}", "{{api}}", "{{
 impl Converter<'_> {
     pub(crate) fn write_patroni(&mut self, port: u32) {
         let name = self.options.name.clone();
+        let earlier = self
+            .options
+            .earlier
+            .units
+            .get(&format!("{name}-db.service"));
+        if earlier.is_some_and(|text| text.contains("StateDirectory=")) {
+            let message = format!(
+                "the data of --postgres does not move by itself; before you apply, stop the \
+                 application, save \"fleetctl exec {name}-db pg_dump --format=custom\", and stop \
+                 {name}-db; apply then asks for that dump"
+            );
+            self.note(Place::of_file("--postgres-ha"), message);
+        }
         for (path, text) in FILES {
-            // these find the names and ports in the credential
-            if path.starts_with("bin/") || *path == "patroni.yml" {
-                self.write((*path).to_owned(), (*text).to_owned());
-                continue;
-            }
             let mut text = (*text).to_owned();
-            if *path == "db.service" {
-                // with this credential, the unit creates the application's role and database
+            if ["db.service", "pg-setup.service"].contains(path) {
+                // with this credential, the units prepare the application's role and database
                 text = text.replace(
                     "LoadCredential=",
                     "LoadCredential=db.env\nEnvironmentFile=%d/db.env\nLoadCredential=",

@@ -1,6 +1,6 @@
 //! The facts of this machine that it registers: ID, boot ID, address, capacity.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
@@ -124,6 +124,15 @@ impl MachineFacts {
         let address = addresses.find(|ip| matches!(ip, IpAddr::V4(ip) if is_global_unicast(ip)))?;
         Some(address.to_string())
     }
+}
+
+/// Returns the major versions of PostgreSQL that have a server, and not only clients.
+pub(crate) fn postgres_versions() -> BTreeSet<u16> {
+    let directories = os::file::entries("/usr/lib/postgresql");
+    let servers = directories.filter(|it| it.path().join("bin/postgres").exists());
+    servers
+        .filter_map(|it| it.file_name().to_str()?.parse().ok())
+        .collect()
 }
 
 /// Sets what a machine registers about its interfaces.

@@ -1,13 +1,11 @@
 //! Restores to a point in time, after failures.
 
-use std::hash::{BuildHasher, RandomState};
-use std::time::{Duration, Instant};
-
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, Database, Machine, wait_for};
+use integration::{Backing, Cluster, Database, wait_for};
 
-use super::{deploy, keeps_orders, standbys, wait_for_order};
-use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text};
+use super::faults::wipe;
+use super::{deploy, keeps_orders, standbys};
+use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::support::run_story;
 
 const DIGEST: &str = "SELECT count(*), md5(string_agg(id, ',' ORDER BY id)) FROM orders";
@@ -33,7 +31,7 @@ impl Moment {
     }
 
     /// Starts a copy, checks it, and returns its unit.
-    fn restore(&self, cluster: &Cluster) -> Result<String> {
+    pub(super) fn restore(&self, cluster: &Cluster) -> Result<String> {
         let unit = format!("pg-at@{}", self.time);
         wait_for_text(&["passed"], || {
             cluster.fleetctl("exec pg-archive archive list")
@@ -69,80 +67,6 @@ pub(super) fn return_to(database: &Database<'_>, moment: &Moment) -> Result<()> 
     Ok(())
 }
 
-fn random(end: usize) -> usize {
-    usize::from(RandomState::new().hash_one(()).to_le_bytes()[0]) % end
-}
-
-/// Takes a machine away, and brings it back.
-type Fault = fn(&Database<'_>, &Machine) -> Result<()>;
-
-const FAULTS: [(&str, Fault); 4] = [
-    ("power cut", |database, victim| {
-        without_power(database, victim, || Ok(()))
-    }),
-    ("cut link", |database, victim| {
-        victim.cut()?;
-        wait_for_order(database.cluster)?;
-        victim.heal()
-    }),
-    ("wiped data", wipe),
-    (
-        "wiped data while the archive is away",
-        |database, victim| {
-            database.cluster.fleetctl("stop pg-archive")?;
-            database.query("SELECT pg_switch_wal()")?;
-            wipe(database, victim)?;
-            wait_for("the archive", TIMEOUT, || {
-                database.cluster.fleetctl("start --no-block pg-archive")
-            })
-            .map(drop)
-        },
-    ),
-];
-
-fn without_power(
-    database: &Database<'_>,
-    victim: &Machine,
-    meanwhile: impl FnOnce() -> Result<()>,
-) -> Result<()> {
-    victim.kill()?;
-    meanwhile()?;
-    wait_for_order(database.cluster)?;
-    victim.boot()
-}
-
-fn wipe(database: &Database<'_>, victim: &Machine) -> Result<()> {
-    without_power(database, victim, || {
-        Ok(std::fs::remove_dir_all(
-            victim.root().join("var/lib/pg/data"),
-        )?)
-    })
-}
-
-fn half_an_hour_of_faults_leaves_each_second_restorable() -> Result<()> {
-    run_story("patroni-pitr-s", 3, Backing::EmbeddedStore, |cluster| {
-        let (database, mut moments) = (&deploy(cluster)?, Vec::new());
-        let end = Instant::now() + Duration::from_secs(30 * 60);
-        for (name, fault) in FAULTS.iter().cycle().take_while(|_| Instant::now() < end) {
-            keeps_orders(database, name, |primary| {
-                let [standby, _] = standbys(cluster, primary)?;
-                fault(database, [primary, primary, standby][random(3)])
-            })?;
-            cluster.wait_for_votes()?;
-            moments.push(Moment::mark(database)?);
-        }
-        for _ in 0..3 {
-            let unit = moments
-                .swap_remove(random(moments.len()))
-                .restore(cluster)?;
-            cluster.fleetctl(&format!("destroy {unit}"))?;
-        }
-        // the first backup and the whole log since then
-        return_to(database, &Moment::mark(database)?)?;
-        wait_for_output(cluster, "resolve pg-archive", "1 of 1 ready")
-    })
-}
-
 fn the_standbys_archive_what_a_new_primary_never_had() -> Result<()> {
     run_story("patroni-gap-s", 3, Backing::EmbeddedStore, |cluster| {
         let database = &deploy(cluster)?;
@@ -172,7 +96,6 @@ fn the_standbys_archive_what_a_new_primary_never_had() -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        half_an_hour_of_faults_leaves_each_second_restorable,
         the_standbys_archive_what_a_new_primary_never_had,
     }
 }

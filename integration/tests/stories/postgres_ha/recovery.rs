@@ -27,16 +27,19 @@ fn wait_for_commits(cluster: &Cluster, machine: &Machine, count: usize) -> Resul
     .map(drop)
 }
 
-/// Writes 208 MB of log, more than Patroni keeps by default, while one member has no slot.
+/// Writes more WAL than `wal_keep_size` while one member has no slot, until the primary has deleted some.
 fn write_log(database: &Database<'_>) -> Result<()> {
     wait_for_text(&["1"], || {
         database.query("SELECT count(*) FROM pg_replication_slots")
     })?;
     commit(database)?;
+    let first = database.query("SELECT pg_walfile_name(pg_switch_wal() + 1)")?;
     let segment = " -c CHECKPOINT -c 'SELECT pg_switch_wal()'";
-    database
-        .run(&format!("psql -X{}", segment.repeat(14)))
-        .map(drop)
+    database.run(&format!("psql -X{}", segment.repeat(70)))?;
+    let kept = format!(
+        "CHECKPOINT; SELECT min(name) > '{first}' FROM pg_ls_waldir() WHERE length(name) = 24"
+    );
+    wait_for_text(&["t"], || database.query(&kept)).map(drop)
 }
 
 /// Runs the command that `why` advises for a machine.
@@ -59,19 +62,22 @@ fn members_that_were_away_catch_up() -> Result<()> {
         let primary = wait_until_complete(database)?;
         wait_for_commits(cluster, former, 1)?;
 
-        let [_, standby] = standbys(cluster, primary)?;
+        let archive = cluster.wait_active("pg-archive.service")?;
+        let mut others = standbys(cluster, primary)?.into_iter();
+        let standby = others
+            .find(|it| it.name() != archive)
+            .context("no standby")?;
         standby.kill()?;
         write_log(database)?;
         standby.boot()?;
         wait_until_complete(database)?;
         wait_for_commits(cluster, standby, 2)?;
 
-        // beyond the limit
-        exec(
-            cluster,
-            primary,
-            "patronictl edit-config --force --quiet --pg wal_keep_size=16MB",
-        )?;
+        // neither the primary nor the archive has the WAL
+        cluster.fleetctl("stop pg-archive")?;
+        let discard = "ALTER SYSTEM SET archive_command = '/bin/true'";
+        database.query(discard)?;
+        database.query("SELECT pg_reload_conf()")?;
         standby.kill()?;
         write_log(database)?;
         standby.boot()?;
@@ -121,7 +127,7 @@ fn a_standby_takes_over_by_hand_and_erases_no_commit() -> Result<()> {
         outdated.boot()?;
         emptied.boot()?;
 
-        follow_advice(cluster, outdated, "/opt/fleet/pg/bin/take-over")?;
+        follow_advice(cluster, outdated, "take-over")?;
         wait_for_output(cluster, "resolve pg", "2 of ")?;
         primary.boot()?;
         wait_for_text(&["forked off"], || primary.journal("pg"))?;

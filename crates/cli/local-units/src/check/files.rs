@@ -38,7 +38,7 @@ pub(super) async fn problems(
         machines = client.machine_summaries().await.unwrap_or_default();
     }
 
-    for (name, UnitFiles { file, tree }) in &files.units {
+    for (name, UnitFiles { file, tree, .. }) in &files.units {
         let findings = match (tree, files_option(file)) {
             (Some(Err(error)), Some(option)) => vec![(option, format!("{error:#}"))],
             (Some(Ok(tree)), Some(option)) => {

@@ -15,7 +15,8 @@ use model::requirements::{FILES, FILES_VERSION, PROJECT, SECTION, check_named_pa
 use unit_directory::{FileKind, SourceFile, UnitDirectory};
 use unitfile::{UnitFile, UnitName};
 
-use super::{LocalTree, LocalTrees};
+use super::postgres_version::{self, DECLARATION, Pin};
+use super::{LocalTree, LocalTrees, addons};
 
 const DROP_IN: &str = "~fleet-files.conf";
 
@@ -33,6 +34,8 @@ pub(crate) struct UnitFiles {
     pub(crate) file: UnitFile,
     /// None if the unit names no files.
     pub(crate) tree: Option<anyhow::Result<Arc<LocalTree>>>,
+    /// The version of PostgreSQL, if the unit needs one and its file lacks it.
+    pub(crate) postgres: Option<Pin>,
 }
 
 impl DirectoryFiles {
@@ -61,6 +64,7 @@ impl DirectoryFiles {
             ..LocalTrees::default()
         };
         let mut shipped_paths = BTreeSet::new();
+        let mut databases: BTreeMap<PathBuf, Vec<UnitName>> = BTreeMap::new();
         for (name, parent) in units_with_directories(sources) {
             let Ok(Some(file)) = directory.unit_file(&name) else {
                 continue;
@@ -68,6 +72,13 @@ impl DirectoryFiles {
             let paths = named_paths(&file);
             if check_named_paths(&name, &paths).is_ok() {
                 shipped_paths.extend(paths.iter().map(|path| parent.join(path)));
+                if paths.iter().any(|path| path == addons::POSTGRES) {
+                    shipped_paths.insert(parent.join(DECLARATION));
+                    databases
+                        .entry(parent.clone())
+                        .or_default()
+                        .push(name.clone());
+                }
                 trees.keep_stored(client, &root.join(&parent), &file).await;
                 let tree = match (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file))
                 {
@@ -76,8 +87,19 @@ impl DirectoryFiles {
                     }
                     other => other,
                 };
-                found.units.insert(name, UnitFiles { file, tree });
+                let postgres = None;
+                found.units.insert(
+                    name,
+                    UnitFiles {
+                        file,
+                        tree,
+                        postgres,
+                    },
+                );
             }
+        }
+        for (parent, names) in databases {
+            found.pin_postgres(client, &root.join(parent), &names).await;
         }
         sources.retain(|source| {
             let is_shipped = source.kind == FileKind::Other
@@ -89,6 +111,19 @@ impl DirectoryFiles {
         });
         sources.extend(found.units.keys().filter_map(|name| found.drop_in(name)));
         found
+    }
+
+    /// Gives the units of one directory the same version of PostgreSQL.
+    async fn pin_postgres(&mut self, client: &Client, directory: &Path, names: &[UnitName]) {
+        let files = Vec::from_iter(names.iter().map(|name| (name, &self.units[name].file)));
+        let chosen = postgres_version::choose(client, directory, &files).await;
+        let units = self.units.iter_mut().filter(|it| names.contains(it.0));
+        for (_, unit) in units {
+            match &chosen {
+                Ok(pin) => unit.postgres = pin.filter(|pin| Pin::of(&unit.file) != Some(*pin)),
+                Err(error) => unit.tree = Some(Err(anyhow::anyhow!("{error:#}"))),
+            }
+        }
     }
 
     /// Sends what the cluster lacks.
@@ -116,7 +151,8 @@ impl DirectoryFiles {
         if own.is_none() && inherited.is_none() {
             return None;
         }
-        let mut text = format!("[{SECTION}]\n{FILES_VERSION}=\n");
+        let postgres = self.units.get(name)?.postgres.map(Pin::sections);
+        let mut text = postgres.unwrap_or_default() + &format!("[{SECTION}]\n{FILES_VERSION}=\n");
         if let Some(digest) = own {
             text += &format!("{FILES_VERSION}={digest}\n");
         }

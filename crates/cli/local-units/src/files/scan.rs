@@ -2,17 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, Metadata};
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use model::content::Digest;
 use model::files::{Entry, Manifest, PROJECT_PATH, PathError, check_link, check_path};
 use model::limits;
 use quadlet::BuildContext;
+use tempfile::{NamedTempFile, TempPath};
 use unit_directory::CREDENTIALS;
 
+use super::addons::{self, Addon};
 use super::own_files::OTHERS_MAY_READ;
 use super::summary::{FileType, ListedFile, Summaries};
 use super::{Excludes, LocalTree};
@@ -40,6 +43,8 @@ struct Listing {
     files: Vec<ListedFile>,
     /// The paths of the files that only their owner may read on this computer.
     private: Vec<String>,
+    /// The temporary files with the programs of add-ons.
+    copies: Vec<Arc<TempPath>>,
 }
 
 /// What a unit wants to ship.
@@ -93,6 +98,11 @@ pub(super) fn scan(
         listing.add_project(project, top)?;
     }
     for path in &named {
+        // a copy beside the unit file, as in an export, comes before fleetctl's own programs
+        if let Some(addon) = addons::named(path).filter(|_| !root.join(path).exists()) {
+            listing.add_addon(path, addon)?;
+            continue;
+        }
         let source = locate(&root, path)?;
         // With `Files=app app/dist`, the second path is usually listed already. If `.fleetignore`
         // has excluded it from `app`, naming it adds it.
@@ -151,6 +161,32 @@ impl Listing {
     fn is_below_link(&self, path: &str) -> bool {
         parents(path).any(|parent| matches!(self.entries.get(parent), Some(Entry::Link(_))))
     }
+
+    fn add_addon(&mut self, name: &str, addon: &Addon) -> io::Result<()> {
+        let mut paths = Vec::new();
+        for (path, text) in addon.files {
+            let mut copy = NamedTempFile::new()?;
+            copy.write_all(text.as_bytes())?;
+            paths.push(format!("{name}/{path}"));
+            self.files.push(ListedFile {
+                path: format!("{name}/{path}"),
+                source: copy.path().to_owned(),
+                executable: text.starts_with("#!"),
+            });
+            self.copies.push(Arc::new(copy.into_temp_path()));
+        }
+        for (command, file) in addon.commands {
+            let path = format!("{name}/bin/{command}");
+            let link = Entry::Link(format!("../{file}"));
+            self.entries.insert(path.clone(), link);
+            paths.push(path);
+        }
+        let directories = paths.iter().flat_map(|path| parents(path));
+        self.entries
+            .extend(directories.map(|path| (path.to_owned(), Entry::Directory)));
+        Ok(())
+    }
+
     /// Adds the files of a project. Always leaves out `.git`, `.env`, and the applied directory
     /// `units` with its credentials, whatever `.fleetignore` says.
     fn add_project(&mut self, project: &Path, units: &Path) -> anyhow::Result<()> {
@@ -273,7 +309,12 @@ impl Listing {
             private: self.private,
             left_out,
             sources,
-            _copies: summaries.modules.values().cloned().collect(),
+            _copies: summaries
+                .modules
+                .values()
+                .cloned()
+                .chain(self.copies)
+                .collect(),
         })
     }
 }

@@ -42,7 +42,7 @@ const SYSTEMD_STORIES: [&str; 11] = [
 /// A part of all checks. The parts run in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Part {
-    /// The format, clippy, the licenses of dependencies, and the workflows
+    /// The format, clippy, the licenses of dependencies, the programs of add-ons, and the workflows
     Lints,
     /// The tests of the crates, with new random inputs
     Crates,
@@ -97,7 +97,7 @@ impl Part {
             "compatibility" => Part::Upgrades,
             _ if story.is_about_upgrade() => Part::Upgrades,
             _ if story.is_in("on_etcd") => Part::Etcd,
-            "volumes" | "volume_backups" | "postgres_ha" | "total_loss" => Part::Data,
+            "volumes" | "volume_backups" | "databases" | "postgres_ha" | "total_loss" => Part::Data,
             "network" | "rented" | "addresses" | "names" | "front" => Part::Network,
             "projects" | "quadlets" | "twin" => Part::Containers,
             "guides" | "recipes" | "openapi" => Part::Manual,
@@ -113,6 +113,7 @@ impl Part {
             Part::Lints => all_passed([
                 check_format(),
                 licenses::check(),
+                super::addons::check(),
                 check_workflows(),
                 programs::build()?.without_warnings().map(drop),
             ]),

@@ -142,6 +142,9 @@ pub struct MachineSummary {
     /// The kind of its processor, such as `x86_64`; empty if unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub architecture: String,
+    /// The major versions of PostgreSQL whose server it has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub postgres: Vec<u16>,
     /// Whether the machine is registered. A member of the cluster that is off is not.
     pub live: bool,
     /// The cordon of the machine.

@@ -164,6 +164,8 @@ options! {
         UPDATE_TIMEOUT "UpdateTimeoutSec": TimeLimit, V1_2, [AllMachines];
         /// `reload`: new files need only `ExecReload=`
         UPDATE_MODE "UpdateMode": UpdateMode = "restart", V1_2, [AllMachines];
+        /// `no`: `apply` leaves the unit alone if it is down and unchanged, and does not fail for it
+        UPDATE_RETRY "UpdateRetry": Boolean = "yes", V1_7, [AllMachines];
     }
     "#a-new-password-of-a-server" {
         /// a server whose new password locks the unit out; a list

@@ -39,6 +39,12 @@ impl UpdatePolicy {
             .collect()
     }
 
+    /// `UpdateRetry=`: whether `apply` starts the unit again if it is down and unchanged.
+    pub fn retries(unit: &UnitName, file: &UnitFile) -> bool {
+        let unit = Some(unit);
+        Section { file, unit }.get(typed::UPDATE_RETRY) != Some(false)
+    }
+
     /// How long a running site may take to accept requests, if no health check tries its port: five
     /// minutes, or the longest time that the unit's own options allow.
     pub fn time_to_listen(unit: &UnitName, file: &UnitFile) -> Duration {

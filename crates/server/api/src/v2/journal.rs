@@ -222,13 +222,19 @@ impl Selection {
                 machines: select_machines(cluster, members, &request.machines)?,
             });
         }
+        let no_match = |pattern| ApiError::not_found(&format!("no unit matches {pattern}"));
         let mut units = BTreeSet::new();
         for pattern in &request.units {
             let matching = matching_units(cluster, pattern);
-            if matching.is_empty() {
-                return Err(ApiError::not_found(&format!("no unit matches {pattern}")));
+            let template = pattern.replacen("@*.", "@.", 1);
+            if matching.is_empty() && !cluster.units.contains_key(template.as_str()) {
+                return Err(no_match(pattern));
             }
             units.extend(matching);
+        }
+        // a set may have a template without instances beside its other units
+        if let Some(pattern) = request.units.first().filter(|_| units.is_empty()) {
+            return Err(no_match(pattern));
         }
         if units.is_empty() {
             return Err(ApiError::bad_request("units: expected at least one"));

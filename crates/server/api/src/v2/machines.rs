@@ -62,6 +62,7 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
                 .map_or_else(BTreeMap::new, |machine| cluster.effective_metadata(machine)),
             version: machine.map_or_else(String::new, |machine| machine.version.clone()),
             architecture: machine.map_or_else(String::new, |machine| machine.architecture.clone()),
+            postgres: machine.iter().flat_map(|it| it.postgres.clone()).collect(),
             live: machine.is_some(),
             cordon: cluster.cordons.get(id).map(v2::Cordon::from),
             witness: cluster

@@ -1,6 +1,7 @@
 //! Keeps this machine a member of the cluster: registers it, renews its lease, and registers it
 //! again when the lease was lost.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::error::Error;
 use std::time::Duration;
@@ -9,8 +10,9 @@ use agent::OwnUnits;
 use model::Machine;
 use records::{Backoff, JoinError, LeaseExpired, Membership, Registry};
 use tokio::sync::watch;
-use tokio::time::sleep_until;
+use tokio::time::{sleep, sleep_until};
 
+use crate::machine::postgres_versions;
 use crate::notify;
 
 /// The lease for `agent_ttl=auto`. Addresses and fenced units end with it, so it must outlast the
@@ -22,6 +24,9 @@ const TTL_WITH_ETCD: Duration = Duration::from_secs(9);
 /// Delay before the second attempt to join. It grows with every further one.
 const MIN_JOIN_DELAY: Duration = Duration::from_millis(200);
 const MAX_JOIN_DELAY: Duration = Duration::from_secs(15);
+
+/// How often the installed versions of PostgreSQL are listed.
+const PACKAGE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What fleet 1.0 logs when it loses etcd. Operators' alerts look for this text.
 const HEARTBEAT_LOST: &str =
@@ -73,6 +78,8 @@ pub(crate) struct MembershipKeeper {
     pub(crate) registration: watch::Receiver<Registration>,
     /// The units that the agent refuses because of their names.
     pub(crate) own_units: watch::Receiver<OwnUnits>,
+    /// Whether the packages of this host belong to the machine.
+    pub(crate) has_real_machine: bool,
     /// The version of podman.
     pub(crate) podman: watch::Receiver<Option<String>>,
     /// The machine's part of the cluster's network.
@@ -81,6 +88,15 @@ pub(crate) struct MembershipKeeper {
 }
 
 impl MembershipKeeper {
+    async fn postgres_changed(has_real_machine: bool, registered: BTreeSet<u16>) {
+        if !has_real_machine {
+            return std::future::pending().await;
+        }
+        while postgres_versions() == registered {
+            sleep(PACKAGE_INTERVAL).await;
+        }
+    }
+
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let registry = self.registry.clone();
         // the membership whose lease must be renewed while its registration is being updated
@@ -114,6 +130,9 @@ impl MembershipKeeper {
                 Ok(()) = self.registration.changed() => still_valid = Some(membership.clone()),
                 Ok(()) = self.network.changed() => still_valid = Some(membership.clone()),
                 Ok(()) = self.podman.changed() => still_valid = Some(membership.clone()),
+                () = Self::postgres_changed(self.has_real_machine, membership.machine.postgres.clone()) => {
+                    still_valid = Some(membership.clone());
+                }
                 Ok(()) = self.own_units.changed() => still_valid = Some(membership.clone()),
             }
         }
@@ -131,6 +150,9 @@ impl MembershipKeeper {
             registration.machine.podman = podman
                 .as_deref()
                 .and_then(model::quadlet::PodmanVersion::parse);
+            if self.has_real_machine {
+                registration.machine.postgres = postgres_versions();
+            }
             let joined = self
                 .registry
                 .join(&registration.machine, registration.ttl)

@@ -185,6 +185,7 @@ impl Daemon {
             was_member: self.registration.borrow().machine.rejoined,
             registration: self.registration.subscribe(),
             own_units: self.agent.own_units(),
+            has_real_machine: self.volumes.is_some(),
             podman: self.agent.containers().version(),
             network,
             membership,

@@ -55,7 +55,7 @@ pub(super) struct Options {
     /// Add PostgreSQL, at $DATABASE_URL
     #[arg(long)]
     postgres: bool,
-    /// Add a PostgreSQL that loses no commit, and can return to any second
+    /// Add a PostgreSQL that loses no commit, with point-in-time recovery
     #[arg(long, conflicts_with = "postgres")]
     postgres_ha: bool,
     /// Add Redis, at $REDIS_URL

@@ -101,8 +101,11 @@ impl Written {
     /// Records the options of this conversion. Fails if one of the last conversion is missing: the
     /// application would lose its database or its uploads.
     pub(super) fn record_options(&mut self, options: Vec<&str>) -> Result<()> {
-        self.options
-            .retain(|earlier| !options.contains(&earlier.as_str()));
+        let is_repeated = |earlier: &str| {
+            options.contains(&earlier)
+                || (earlier == "--postgres" && options.contains(&"--postgres-ha"))
+        };
+        self.options.retain(|earlier| !is_repeated(earlier));
         ensure!(
             self.options.is_empty(),
             "The units were written with {}; repeat that, or remove it from {}",
@@ -129,6 +132,7 @@ impl Written {
                 .write(name, text)
                 .with_context(|| format!("Error writing {}", path.display()))?;
         }
+        self.remove_copied_programs(files)?;
         let former = self.files.keys().filter(|name| !files.contains_key(*name));
         for path in former
             .map(|name| self.directory.join(name))
@@ -148,6 +152,31 @@ impl Written {
         }
         env.record()?;
         self.save().map(|()| is_current)
+    }
+
+    /// Removes the programs and settings of a database that no unit has any more, unless they are edited.
+    fn remove_copied_programs(&mut self, files: &BTreeMap<String, String>) -> Result<()> {
+        let is_shipped = |name: &str| {
+            let own = os::file::entries(&self.directory).map(|entry| entry.path());
+            let mut texts = own.flat_map(fs::read_to_string);
+            texts.any(|text| {
+                text.lines()
+                    .any(|it| it.starts_with("Files=") && it.contains(name))
+            })
+        };
+        for (name, written) in self.files.clone() {
+            let (path, top) = (self.directory.join(&name), name.split('/').next());
+            let is_unused =
+                top.is_some_and(|it| ["bin", "postgresql.conf"].contains(&it) && !is_shipped(it));
+            if is_unused && !files.contains_key(&name) && digest_of(&path) == written {
+                os::file::remove(&path)?;
+                output::print(&format!("Removed {}", path.display()));
+                self.files.remove(&name);
+            }
+        }
+        // fails while it has other files
+        _ = fs::remove_dir(self.directory.join("bin"));
+        Ok(())
     }
 
     /// Removes the services that containers of the same names replace, and gives the variables the

@@ -1,0 +1,127 @@
+"""Sorts the entries of a dump by who loads them, and by whether the import can do without them."""
+
+import re
+from dataclasses import dataclass, field
+
+from decide import Failure
+
+# A hosted provider adds these for its own roles and services. They hold no rows of the application.
+OPTIONAL = (
+    *("ACL ", "DEFAULT ACL ", "COMMENT ", "SECURITY LABEL ", "POLICY ", "EVENT TRIGGER "),
+    *("PUBLICATION ", "SUBSCRIPTION ", "FOREIGN DATA WRAPPER ", "SERVER ", "USER MAPPING "),
+    "FOREIGN TABLE ",
+)
+# A new database has these already.
+PRESENT = ("SCHEMA - public ", "COMMENT - EXTENSION ", "COMMENT - SCHEMA public ")
+LOCALE_OPTIONS = (
+    *("ENCODING", "LOCALE", "LC_COLLATE", "LC_CTYPE"),
+    *("LOCALE_PROVIDER", "ICU_LOCALE", "ICU_RULES", "BUILTIN_LOCALE"),
+)
+SYSTEM_LOCALES = ("LOCALE", "LC_COLLATE", "LC_CTYPE")
+MAX_EXAMPLES = 10
+
+
+def entries(listing: str) -> list[str]:
+    """Returns the lines of "pg_restore --list" that are entries."""
+    return [line for line in listing.split("\n") if line[:1].isdigit()]
+
+
+def title(entry: str) -> str:
+    """Returns the kind, the schema, the name and the owner, as in "TABLE public people app"."""
+    return entry.split(" ", 3)[3]
+
+
+@dataclass
+class Parts:
+    """The entries of an import, in the order in which the parts are loaded."""
+
+    schemas: list[str] = field(default_factory=list)
+    extensions: list[str] = field(default_factory=list)
+    # The rows of tables that an extension creates.
+    extension_data: list[str] = field(default_factory=list)
+    required: list[str] = field(default_factory=list)
+    optional: list[str] = field(default_factory=list)
+    unwanted: list[str] = field(default_factory=list)
+
+
+def sort(listed: list[str], unwanted: list[str]) -> Parts:
+    parts, titles = Parts(), set(map(title, listed))
+    has_extensions = any(it.startswith("EXTENSION ") for it in titles)
+    for entry in listed:
+        text = title(entry)
+        definition = re.sub(r"^(TABLE) DATA |^(SEQUENCE) SET ", r"\1\2 ", text)
+        if any(part in text for part in unwanted):
+            parts.unwanted.append(entry)
+        elif text.startswith(PRESENT):
+            continue
+        elif text.startswith("SCHEMA "):
+            parts.schemas.append(entry)
+        elif text.startswith("EXTENSION "):
+            parts.extensions.append(entry)
+        elif text.startswith(OPTIONAL):
+            parts.optional.append(entry)
+        elif has_extensions and definition not in titles:
+            parts.extension_data.append(entry)
+        else:
+            parts.required.append(entry)
+    return parts
+
+
+def around_rows(listed: list[str]) -> tuple[list[str], list[str], list[str]]:
+    """Returns the entries before the rows of tables, these rows, and the rest with all rights."""
+    rows = [entry for entry in listed if title(entry).startswith("TABLE DATA ")]
+    start = listed.index(rows[0]) if rows else len(listed)
+    first = [it for it in listed[:start] if not title(it).startswith(("ACL ", "DEFAULT ACL "))]
+    taken = {*first, *rows}
+    return first, rows, [entry for entry in listed if entry not in taken]
+
+
+def owners(listed: list[str]) -> set[str]:
+    kinds = ("SCHEMA ", "TABLE ", "VIEW ", "FUNCTION ", "SEQUENCE ", "TYPE ")
+    return {title(it).split(" ")[-1] for it in listed if title(it).startswith(kinds)} - {""}
+
+
+def creation(script: str) -> tuple[str, dict[str, str]]:
+    """Returns the quoted name and the locale of the database that "pg_restore --create" makes."""
+    found = re.search(r'^CREATE DATABASE ((?:"[^"]*")+|\S+) WITH (.*);$', script, re.MULTILINE)
+    if not found:
+        raise Failure("the dump does not describe its database")
+    pairs = re.findall(r"(\w+) = (?:'((?:[^']|'')*)'|(\w+))", found[2])
+    options = {name: word or text.replace("''", "'") for name, text, word in pairs}
+    return found[1], {
+        name: value for name, value in options.items() if name in LOCALE_OPTIONS and value != "libc"
+    }
+
+
+def properties(script: str, name: str, new_name: str) -> str:
+    """Returns the statements with the settings and the rights of the database, for another name."""
+    start = r"(?:ALTER|ALTER ROLE .* IN|COMMENT ON|(?:GRANT|REVOKE) .* ON) DATABASE"
+    found = re.findall(rf"^({start}) {re.escape(name)} (.*;)$", script, re.MULTILINE)
+    return "".join(f"{verb} {new_name} {rest}\n" for verb, rest in found)
+
+
+def without_system_locale(options: dict[str, str]) -> dict[str, str]:
+    """Returns the closest locale that needs no files on the machines: ICU's for the same language."""
+    language = (options.get("LC_COLLATE") or options["LOCALE"]).split(".")[0].replace("_", "-")
+    rest = {name: value for name, value in options.items() if name not in SYSTEM_LOCALES}
+    plain = {"LOCALE": "C.UTF-8" if options.get("ENCODING") == "UTF8" else "C"}
+    if language in ("C", "POSIX"):
+        return rest | plain
+    return {"LOCALE_PROVIDER": "icu", "ICU_LOCALE": language} | rest | plain
+
+
+def omissions(messages: str) -> list[str]:
+    """Turns what "psql --echo-errors" has printed into a report, with the statements of each cause."""
+    causes: dict[str, list[str]] = {}
+    for kind, text in re.findall(r"\b(ERROR|WARNING|STATEMENT):  (.*)", messages):
+        if kind != "STATEMENT":
+            statements = causes.setdefault(text, [])
+        elif causes:
+            # A subscription has a password.
+            statements.append(text.split(" CONNECTION '")[0][:100])
+    lines = []
+    for cause, statements in causes.items():
+        lines += [f"Left out, because {cause}", *(f"  {it}" for it in statements[:MAX_EXAMPLES])]
+        if len(statements) > MAX_EXAMPLES:
+            lines.append(f"  and {len(statements) - MAX_EXAMPLES} more")
+    return lines

@@ -1,0 +1,15 @@
+#!/usr/bin/python3 -B
+"""Becomes the server of pgBackRest from which the archive reads this member's files."""
+
+import os
+
+import backrest
+from postgres import main
+
+
+def serve() -> None:
+    backrest.configure(backrest.server(os.environ["BACKUP_PORT"]))
+    os.execvp(backrest.PGBACKREST[0], [*backrest.PGBACKREST, "server"])
+
+
+main(serve)

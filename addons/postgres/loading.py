@@ -1,0 +1,106 @@
+"""Loads parts of a dump into production.
+
+The functions in a dump run while its rows are loaded, with the rights of the session. So the
+superuser loads no rows of an application: a role that exists only for this purpose does.
+"""
+
+import os
+import secrets
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+
+from decide import Failure
+from decide.dump import entries
+from postgres import Connection, installed, programs, query, run, superuser
+
+LOADER = "fleet_loader"
+# pg_restore of version 17 begins with a parameter that earlier servers refuse.
+WITHOUT_NEW_PARAMETER = ["sed", "-e", "1,30{/^SET transaction_timeout = 0;$/d}"]
+# The variables of a program of PostgreSQL.
+Login = dict[str, str]
+
+
+class Dump:
+    """A file of "pg_dump --format=custom"."""
+
+    def __init__(self, path: str, version: int) -> None:
+        self.path, self.programs = path, programs(version)
+        try:
+            listing = run(self.programs / "pg_restore", "--list", path)
+        except Failure as error:
+            if "unsupported version" not in str(error):
+                raise
+            listing = self.list_with_latest_version()
+        self.entries = entries(listing)
+
+    def list_with_latest_version(self) -> str:
+        clients = Path("/usr/lib/postgresql").glob("*/bin/pg_restore")
+        self.programs = max(clients, key=lambda path: float(path.parts[-3])).parent
+        try:
+            return run(self.programs / "pg_restore", "--list", self.path)
+        except Failure as error:
+            remedy = f"install a postgresql-client later than {installed()[-1]} on this machine"
+            raise Failure(f"a later pg_dump has written the dump; {remedy}") from error
+
+    def database_entries(self) -> list[str]:
+        """Returns the entries that only --create loads: the database, its settings and its rights."""
+        listed = entries(run(self.programs / "pg_restore", "--list", "--create", self.path))
+        others = set(self.entries)
+        return [entry for entry in listed if entry not in others]
+
+    def database(self) -> str:
+        """Returns the statements of these entries."""
+        options = "--create", "--no-owner", "--use-list=/dev/stdin", "--file=-"
+        own = "\n".join(self.database_entries())
+        return run(self.programs / "pg_restore", *options, self.path, input=own)
+
+    def load(self, part: list[str], login: Login, *options: str, is_required: bool = True) -> str:
+        """Returns psql's messages. Unless the part is required, it continues after an error."""
+        if not part:
+            return ""
+        with NamedTemporaryFile("w") as chosen:
+            print(*part, sep="\n", file=chosen, flush=True)
+            line = [str(self.programs / "pg_restore"), f"--use-list={chosen.name}", "--file=-"]
+            with (
+                subprocess.Popen([*line, *options, self.path], stdout=subprocess.PIPE) as source,
+                subprocess.Popen(
+                    WITHOUT_NEW_PARAMETER, stdin=source.stdout, stdout=subprocess.PIPE
+                ) as script,
+            ):
+                if source.stdout:
+                    source.stdout.close()
+                messages = self.execute(login, is_required, stdin=script.stdout)
+        if source.returncode or script.returncode:
+            raise Failure("the dump is incomplete")
+        return messages
+
+    def execute(self, login: Login, is_required: bool, **source: object) -> str:
+        """Runs psql with `stdin` or `input`."""
+        mode = "--set=ON_ERROR_STOP=1" if is_required else "--echo-errors"
+        line = [self.programs / "psql", "--no-psqlrc", "--quiet", "--output=/dev/null", mode]
+        environment = os.environ | login | {"LC_ALL": "C.UTF-8"}
+        ended = subprocess.run(  # type: ignore[call-overload]
+            line, env=environment, stderr=subprocess.PIPE, errors="replace", check=False, **source
+        )
+        if ended.returncode:
+            raise Failure(ended.stderr)
+        return str(ended.stderr)
+
+
+def as_superuser(database: str) -> Login:
+    return superuser() | {"PGDATABASE": database}
+
+
+@contextmanager
+def as_member(primary: Connection, database: str, roles: list[str]) -> Iterator[Login]:
+    """Returns a login with the rights of these roles. replacement.begin() drops one that is left."""
+    password = secrets.token_hex(24)
+    statement = "CREATE ROLE {} LOGIN PASSWORD %s IN ROLE " + ", ".join("{}" for _ in roles)
+    query(primary, statement, password, names=[LOADER, *roles])
+    try:
+        yield as_superuser(database) | {"PGUSER": LOADER, "PGPASSWORD": password}
+    finally:
+        query(primary, "DROP ROLE {}", names=[LOADER])

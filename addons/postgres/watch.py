@@ -1,0 +1,210 @@
+#!/usr/bin/python3 -B
+"""watch.py USER: does for the member on this machine what Patroni does not do."""
+
+import fcntl
+import json
+import os
+import pwd
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from contextlib import suppress
+from pathlib import Path
+
+import yaml
+
+import directories
+import settings
+from decide import Document, Failure
+from decide.configuration import OWN
+from decide.election import Keys, Position, needs_other_machines, position, reason_to_wait
+from member import (
+    ADDRESS,
+    CONFIGURATION,
+    DATA,
+    EXEC,
+    NAME,
+    REASON,
+    RUNTIME,
+    STATE,
+    TAG,
+    UPGRADE_LOCK,
+    ask,
+    get,
+    members,
+)
+from postgres import programs, run, say, state_of, version_in
+from store import Store
+
+SMALLEST_DATABASE = 1 << 20
+# A postmaster hangs if it leaves this many connections in a row unanswered for PATIENCE seconds.
+PROBES, PATIENCE = 3, 3
+NO_RESPONSE = 2
+
+
+def other_machines_with_data() -> set[str]:
+    """Returns their IDs. A machine that is offline has no size in the list, and counts."""
+    volumes = json.loads(run("fleetctl", "volume", "list", "-o", "json", user=0))
+    return {
+        volume["machineID"]
+        for volume in volumes
+        if volume["name"] == str(STATE)
+        and volume.get("sizeBytes", SMALLEST_DATABASE) >= SMALLEST_DATABASE
+    } - {Path("/etc/machine-id").read_text().strip()}
+
+
+def final_position(machine: str) -> Position | None:
+    """A member answers before it has replayed all of its WAL."""
+    host = f"{machine}.member.fleet.internal"
+    first = position(get("/patroni", host))
+    time.sleep(1)
+    return first if first == position(get("/patroni", host)) else None
+
+
+def allow_to_lead() -> None:
+    """Removes the tag nofailover, with which each member starts."""
+    status = get("/patroni")
+    start = status.get("tags", {}).get("starting")
+    if not start:
+        return
+    own, keys, others = position(status), Keys.NONE, {}
+    if get("/config"):
+        keys = Keys.WITHOUT_LEADER if status.get("cluster_unlocked") else Keys.WITH_LEADER
+    if needs_other_machines(own, keys):
+        others = {machine: final_position(machine) for machine in other_machines_with_data()}
+    if reason := reason_to_wait(own, keys, others, f"{EXEC} patronictl remove pg"):
+        REASON.write_text(reason)
+        return
+    # The member may have started again meanwhile.
+    if TAG.exists() and start in TAG.read_text():
+        TAG.unlink()
+        REASON.unlink(missing_ok=True)
+    ask("/reload", {})
+
+
+def follow_address() -> None:
+    """Tells Patroni when the machine's address changes, as with "fleetctl cluster network enable"."""
+    host = settings.own_host()
+    if host and settings.connect_addresses(host) != ADDRESS.read_text():
+        ADDRESS.write_text(settings.connect_addresses(host))
+        ask("/reload", {})
+
+
+def probe() -> int:
+    """Returns the exit code of pg_isready."""
+    line = [f"{programs(version_in(DATA))}/pg_isready", "--quiet", f"--timeout={PATIENCE}"]
+    login = f"--host={RUNTIME}", "--username=postgres"
+    return subprocess.run([*line, *login], check=False, user=os.geteuid()).returncode
+
+
+def repair_double_start() -> None:
+    """Restarts a server that runs, although Patroni believes that its start has failed.
+
+    If the store is away and the primary stops slowly, Patroni demotes it in two threads. Both start
+    it again, and the second start fails. In that state, Patroni never names synchronous standbys.
+    """
+
+    def has_failed() -> bool:
+        status = get("/patroni")
+        return "failed" in status.get("state", "") and not status.get("pause")
+
+    if has_failed() and probe() == 0 and has_failed():
+        answer = ask("/restart", {"timeout": 300}, timeout=30)
+        say(f"Patroni has lost track of PostgreSQL: {answer[1]}")
+
+
+def stored_configuration() -> Document:
+    """Patroni's copy of it. Its API does not answer while PostgreSQL hangs."""
+    return dict(json.loads((DATA / "patroni.dynamic.json").read_text()))
+
+
+def end_hanging_postmaster() -> None:
+    """Patroni keeps its own connection, and so does not notice that new ones get no answer."""
+
+    def postmaster() -> int | None:
+        if state_of(DATA) not in ("ready", "standby"):
+            return None
+        pid = int((DATA / "postmaster.pid").read_text().split()[0])
+        # The file outlives a power cut.
+        with suppress(OSError):
+            return (
+                pid if os.stat(f"/proc/{pid}").st_uid == os.geteuid() and owns_socket(pid) else None
+            )
+        return None
+
+    def owns_socket(pid: int) -> bool:
+        lock = RUNTIME / f".s.PGSQL.{os.environ['PGPORT']}.lock"
+        return lock.read_text().split()[:1] == [str(pid)]
+
+    def is_silent() -> bool:
+        start = time.monotonic()
+        return probe() == NO_RESPONSE and time.monotonic() - start > PATIENCE - 1
+
+    pid = postmaster()
+    hangs = pid and all(is_silent() and postmaster() == pid for _ in range(PROBES))
+    if pid and hangs and not stored_configuration().get("pause"):
+        say(f"The postmaster has not answered for {PROBES * PATIENCE} s; killing it")
+        os.kill(pid, signal.SIGKILL)
+
+
+def follow_version() -> None:
+    """An empty member may have started before there was a primary, with another version."""
+    status = get("/patroni")
+    if not status or position(status) not in (None, (0, 0)):
+        return
+    needed = directories.needed_version()
+    started = Path(yaml.safe_load(CONFIGURATION.read_text())["postgresql"].get("bin_dir", ""))
+    if needed and started.name and started.parent.name != str(needed):
+        say(f"The database is from PostgreSQL {needed}; restarting the member")
+        run("systemctl", "kill", "--kill-who=main", f"{RUNTIME.name}.service", user=0)
+
+
+def end_abandoned_upgrade() -> None:
+    """Patroni is paused during an upgrade. If that is killed, the database must come back."""
+    upgrading = get("/config").get(OWN, {}).get("upgrading")
+    if upgrading == NAME:
+        with UPGRADE_LOCK.open("w") as lock, suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            Store().end_pause(upgrading)
+    elif upgrading and upgrading not in (members() or [upgrading]):
+        Store().end_pause(upgrading)
+
+
+def repeat(task: Callable[[], None], pause: float) -> None:
+    reported = None
+    while True:
+        try:
+            if ADDRESS.exists():
+                task()
+            reported = None
+        except (Failure, OSError) as error:
+            if str(error) != reported:
+                say(f"{task.__name__}: {error}")
+            reported = str(error)
+        time.sleep(pause)
+
+
+def watch() -> None:
+    user = pwd.getpwnam(sys.argv[1])
+    os.setgid(user.pw_gid)
+    # Only fleetctl and systemctl run as root.
+    os.seteuid(user.pw_uid)
+    tasks = [
+        (allow_to_lead, 1),
+        (end_hanging_postmaster, 2),
+        (follow_address, 2),
+        (repair_double_start, 2),
+        (follow_version, 5),
+        (end_abandoned_upgrade, 5),
+    ]
+    pool = ThreadPoolExecutor(len(tasks))
+    ended, _ = wait([pool.submit(repeat, *it) for it in tasks], return_when=FIRST_COMPLETED)
+    say(f"Unexpected error: {ended.pop().exception()!r}")
+    # systemd starts all tasks again.
+    os._exit(1)
+
+
+watch()

@@ -1,0 +1,158 @@
+//! A database keeps its data through a new major version, a new release, and a change of its kind.
+
+use anyhow::{Context, Result, ensure};
+use integration::{Backing, Cluster, Fleet, Lab, Version};
+
+use super::{Application, ensure_contains};
+use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::{ensure_failed_with, fleet, guide, run_story, shell, stderr_of};
+
+const ADD_GRACE: &str = "INSERT INTO people (name) VALUES ('Grace')";
+
+fn declare(shop: &Application<'_>, version: &str) -> Result<()> {
+    (shop.cluster).write_unit(&shop.file("postgres-version"), version)
+}
+
+/// Deploys version 15, upgrades it as the guide does, and writes to the new version.
+fn upgrade<'a>(cluster: &'a Cluster, option: &str) -> Result<Application<'a>> {
+    let shop = Application::convert(cluster, "shop", &format!("fleetctl convert . {option}"))?;
+    declare(&shop, "15")?;
+    shop.apply_and_fill()?;
+
+    // pg_upgrade refuses this type
+    shop.sql("CREATE EXTENSION hstore; CREATE TABLE obstacle (function regproc)")?;
+    declare(&shop, "17")?;
+    ensure_failed_with(&shop.try_apply()?, "reg*")?;
+    shop.wait_for_people("Ada", 15)?;
+    shop.sql("DROP TABLE obstacle")?;
+
+    shell(cluster, "m1", "cd /root/units; ln -s shop/deploy")?;
+    guide::follow(
+        cluster,
+        "guides/postgres-maintenance.md#Upgrade to a new major version",
+    )?;
+    shop.sql(ADD_GRACE)?;
+    shop.wait_for_people("Ada,Grace", 17)?;
+    shop.ensure_refused("CREATE ROLE other").map(|()| shop)
+}
+
+fn with_two_versions(name: &str) -> Result<Cluster> {
+    let lab = Lab::unique(name)?.with_two_postgres()?;
+    Cluster::boot(lab, 3, Backing::EmbeddedStore, &fleet()?)
+}
+
+fn one_server_is_upgraded_and_goes_back() -> Result<()> {
+    let cluster = &with_two_versions("db-upgrade")?;
+    let shop = upgrade(cluster, "--postgres")?;
+    cluster.fleetctl("undo --set shop --with-data")?;
+    declare(&shop, "15")?;
+    shop.apply()?;
+    shop.wait_for_people("Ada", 15)
+}
+
+fn three_servers_are_upgraded_and_go_back() -> Result<()> {
+    let cluster = &with_two_versions("db-upgrade-ha")?;
+    let shop = upgrade(cluster, "--postgres-ha")?;
+    shop.lead_from("m2")?;
+    shop.lead_from("m3")?;
+    cluster.fleetctl("exec shop-pg-archive archive backup")?;
+    shop.wait_for_people("Ada,Grace", 17)?;
+
+    cluster.fleetctl("exec --machine m1 shop-pg revert-upgrade --yes")?;
+    shop.wait_for_people("Ada", 15)?;
+    declare(&shop, "15")?;
+    shop.apply()?;
+    shop.lead_from("m2")?;
+    shop.sql(ADD_GRACE)?;
+    cluster.fleetctl("exec shop-pg-archive archive backup")?;
+    shop.wait_for_people("Ada,Grace", 15)
+}
+
+fn a_machine_without_the_version_gets_no_database() -> Result<()> {
+    run_story("db-version-s", 3, Backing::EmbeddedStore, |cluster| {
+        let shop = Application::deploy(cluster, "shop", "--postgres")?;
+        cluster.fleetctl("move shop-db m2")?;
+        for machine in ["m1", "m3"] {
+            shell(cluster, machine, "mount -t tmpfs other /usr/lib/postgresql")?;
+        }
+        wait_for_text(&["cannot fail over", "/usr/lib/postgresql/15"], || {
+            let status = cluster.try_fleetctl("cluster status")?;
+            Ok(String::from_utf8(status.stdout)?)
+        })?;
+        ensure_failed_with(&cluster.try_fleetctl("move shop-db m3")?, "postgresql/15")?;
+        shop.wait_for_people("Ada", 15)
+    })
+}
+
+/// Deploys a directory that 1.6.0 has written, and then converts it again.
+fn change_over<'a>(cluster: &'a Cluster, option: &str) -> Result<Application<'a>> {
+    Fleet::released(Version::V1_6)?;
+    let earlier = Version::V1_6.folder().join("programs");
+    cluster.machine("m1")?.copy_tool(&earlier, "/root/1.6")?;
+    let line = format!("/root/1.6/fleetctl convert . {option}");
+    let shop = Application::convert(cluster, "shop", &line)?;
+    shop.apply_and_fill()?;
+    Application::convert(cluster, "shop", &format!("fleetctl convert . {option}"))?;
+    let programs = format!("/root/units/{}", shop.file("bin"));
+    cluster
+        .machine("m1")?
+        .read(["test", "!", "-e", &programs])?;
+    shop.apply()?;
+    shop.sql(ADD_GRACE)?;
+    shop.wait_for_people("Ada,Grace", 15).map(|()| shop)
+}
+
+fn one_server_of_1_6_changes_over_and_loses_its_rights() -> Result<()> {
+    run_story("db-earlier-s", 3, Backing::EmbeddedStore, |cluster| {
+        let shop = change_over(cluster, "--postgres")?;
+        shop.sql("CREATE ROLE kept; CREATE TYPE mood AS ENUM ('ok'); CREATE EXTENSION citext")?;
+        shop.exec("reduce-rights")?;
+        shop.ensure_refused("CREATE ROLE other")?;
+        cluster.fleetctl("restart shop-db")?;
+        shop.sql("ALTER TABLE people ADD age int; ALTER TYPE mood ADD VALUE 'good'")?;
+        shop.sql(ADD_GRACE)?;
+        shop.wait_for_people("Ada,Grace,Grace", 15)
+    })
+}
+
+fn three_servers_of_1_6_change_over() -> Result<()> {
+    run_story("db-earlier-ha-s", 3, Backing::EmbeddedStore, |cluster| {
+        let shop = change_over(cluster, "--postgres-ha")?;
+        shop.lead_from("m2")?;
+        cluster.fleetctl("exec shop-pg-archive archive backup")?;
+        let shared = "exec --machine m1 shop-pg patronictl show-config";
+        wait_for_output(cluster, shared, "wal_keep_size: 128MB")?;
+        shop.wait_for_people("Ada,Grace", 15)
+    })
+}
+
+fn one_server_becomes_three() -> Result<()> {
+    run_story("db-kind-s", 3, Backing::EmbeddedStore, |cluster| {
+        let shop = Application::deploy(cluster, "shop", "--postgres")?;
+        cluster.fleetctl("stop shop-worker")?;
+        shop.exec("pg_dump --format=custom >shop.dump")?;
+        cluster.fleetctl("stop shop-db")?;
+        Application::convert(cluster, "shop", "fleetctl convert . --postgres-ha")?;
+        let refusal = stderr_of(&shop.try_apply()?);
+        ensure_contains(&refusal, &["the data is still in the volume"])?;
+        ensure!(cluster.fleetctl("exec shop-worker psql -c ''").is_err());
+        let advice = refusal.split("with \"fleetctl ").nth(1);
+        let import = advice.and_then(|rest| rest.split('"').next());
+        cluster.fleetctl(&format!("{} <shop.dump", import.context("no advice")?))?;
+        shop.apply()?;
+        let insert = format!("exec shop-worker psql -c \"{ADD_GRACE}\"");
+        cluster.fleetctl(&insert)?;
+        shop.wait_for_people("Ada,Grace", 15)
+    })
+}
+
+mod long {
+    crate::support::tests! {
+        one_server_is_upgraded_and_goes_back,
+        three_servers_are_upgraded_and_go_back,
+        a_machine_without_the_version_gets_no_database,
+        one_server_of_1_6_changes_over_and_loses_its_rights,
+        three_servers_of_1_6_change_over,
+        one_server_becomes_three,
+    }
+}

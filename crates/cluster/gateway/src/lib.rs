@@ -10,6 +10,7 @@
 //! | `logins` | checks tokens, and remembers the result for some seconds |
 //! | `login` | what one login may use of this machine |
 //! | `keyspace` | where the keys of a login are in the store, and which writes are admitted; pure |
+//! | `members` | the list of servers for a client |
 //! | `request` | the requests as JSON |
 //! | `response` | the responses as JSON |
 //! | `session` | carries out the requests for keys and leases |
@@ -21,6 +22,7 @@ mod keyspace;
 mod limits;
 mod login;
 mod logins;
+mod members;
 mod request;
 mod response;
 mod session;
@@ -98,7 +100,7 @@ impl Gateway {
             (&Method::GET, "/version") => Ok(response::json(
                 &json!({"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION}),
             )),
-            (&Method::POST, "/v3/cluster/member/list") => Ok(list_members(&request)),
+            (&Method::POST, "/v3/cluster/member/list") => members::list(store, request).await,
             (&Method::POST, "/v3/auth/authenticate") => self.authenticate(request).await,
             (&Method::POST, _) => {
                 let token = request.headers().get(header::AUTHORIZATION);
@@ -150,16 +152,6 @@ impl Gateway {
         login.count_bytes(answer.len());
         Ok(response::with_body(answer.into()))
     }
-}
-
-/// Names only the address that the client has used. Any member passes requests on to the store, and
-/// the client may not be able to resolve the names in the certificates of the others.
-fn list_members(request: &Request<Body>) -> Response {
-    let host = request.headers().get(header::HOST);
-    let host = host.and_then(|host| host.to_str().ok());
-    let host = host.or(request.uri().authority().map(|it| it.as_str()));
-    let urls = Vec::from_iter(host.map(|host| format!("https://{host}")));
-    response::json(&json!({"header": {}, "members": [{"clientURLs": urls}]}))
 }
 
 /// Reads a body of up to `max` bytes. Each frame is copied and dropped: a frame of one byte keeps a

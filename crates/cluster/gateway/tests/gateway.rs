@@ -461,7 +461,7 @@ async fn other_requests_and_options_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_learns_the_version_and_its_own_address_unless_the_store_is_external() {
+async fn a_client_learns_the_version_and_its_servers_unless_the_store_is_external() {
     let cluster = Cluster::new().await;
     let version = || Request::get("/version").body(Body::empty()).unwrap();
     let answer = read(cluster.gateway.answer(version()).await).await;
@@ -472,6 +472,17 @@ async fn a_client_learns_the_version_and_its_own_address_unless_the_store_is_ext
         members["members"],
         json!([{"clientURLs": ["https://localhost:7443"]}])
     );
+
+    let by_name = Request::post("https://member.fleet.internal:7000/v3/cluster/member/list");
+    let members = read(
+        cluster
+            .gateway
+            .answer(by_name.body(Body::empty()).unwrap())
+            .await,
+    )
+    .await;
+    let url = members["members"][0]["clientURLs"][0].as_str().unwrap();
+    assert!(url.ends_with(".member.fleet.internal:7000"), "{url}");
 
     let external = Gateway::new(None, cluster.credentials.clone());
     let answer = read(external.answer(version()).await).await;

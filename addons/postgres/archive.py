@@ -207,7 +207,7 @@ def delete(stanza: str) -> None:
         raise Failure(f'{stanza} is in use, or not in "archive list"')
     tested_backups(primary)
     run(*PGBACKREST, f"--stanza={stanza}", "stop")
-    run(*PGBACKREST, f"--stanza={stanza}", "--force", "stanza-delete")
+    run(*PGBACKREST, f"--stanza={stanza}", "--pg1-path=/nonexistent", "--force", "stanza-delete")
     say(f"Deleted the backups and the WAL of {stanza}")
 
 

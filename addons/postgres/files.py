@@ -4,11 +4,12 @@
 import os
 
 import backrest
-from postgres import main
+from postgres import SESSION, main
 
 
 def serve() -> None:
     backrest.configure(backrest.server(os.environ["BACKUP_PORT"]))
+    os.environ["PGOPTIONS"] = SESSION
     os.execvp(backrest.PGBACKREST[0], [*backrest.PGBACKREST, "server"])
 
 

@@ -15,7 +15,7 @@ from tempfile import NamedTemporaryFile
 import psycopg2
 
 from decide import Failure, dump
-from loading import Dump, Login, as_member, as_superuser
+from loading import WITHOUT, Dump, Login, acting_as, add_without, as_member, as_superuser
 from postgres import Connection, column, main, production, query, say, version_of
 from replacement import begin, incoming, standbys, swap
 
@@ -101,8 +101,8 @@ def load(source: Dump, primary: Connection, name: str, unwanted: list[str]) -> N
     script, parts = source.database(), dump.sort(source.entries, unwanted)
     dumped_name, locale = dump.creation(script)
     create(primary, new, owner, portable_locale(primary, locale))
-    with as_member(primary, new, [owner]) as login:
-        login["PGOPTIONS"] += " -c role=" + owner.replace("\\", "\\\\").replace(" ", "\\ ")
+    with as_member(primary, new, [owner]) as member:
+        login = acting_as(member, owner)
         source.load(parts.schemas, login, *OPTIONS)
         load_extensions(source, parts, login, new)
         source.load(parts.required, login, *OPTIONS)
@@ -130,20 +130,13 @@ def import_dump(name: str, unwanted: list[str]) -> None:
             load(source, primary, name, unwanted)
         except Failure as error:
             query(primary, "DROP DATABASE IF EXISTS {} WITH (FORCE)", names=[incoming(name)])
-            remedy = "--without TEXT leaves out objects"
-            raise Failure(f"{error}; {name} is unchanged; {remedy}") from error
+            raise Failure(f"{error}; {name} is unchanged; {WITHOUT}") from error
         swap(primary, [name])
 
 
 parser = argparse.ArgumentParser("import", description=__doc__)
 parser.add_argument("database")
-parser.add_argument(
-    "--without",
-    action="append",
-    default=[],
-    metavar="TEXT",
-    help='leave out the objects whose line in "pg_restore --list" has this text; can be repeated',
-)
+add_without(parser)
 arguments = parser.parse_args()
 if sys.stdin.isatty():
     parser.error("the dump is missing on the input")

@@ -1,9 +1,10 @@
 """Loads parts of a dump into production.
 
-The functions in a dump run while its rows are loaded, with the rights of the session. So the
-superuser loads no rows of an application: a role that exists only for this purpose does.
+The functions in a dump run while its tables and rows are loaded, with the rights of the session. So
+the superuser loads no objects of an application: a role that exists only for this purpose does.
 """
 
+import argparse
 import os
 import secrets
 import subprocess
@@ -17,8 +18,13 @@ from decide.dump import entries
 from postgres import Connection, installed, programs, query, run, superuser
 
 LOADER = "fleet_loader"
-# pg_restore of version 17 begins with a parameter that earlier servers refuse.
-WITHOUT_NEW_PARAMETER = ["sed", "-e", "1,30{/^SET transaction_timeout = 0;$/d}"]
+MAX_MESSAGE = 1000
+WITHOUT = "--without TEXT leaves out objects"
+# Edits of the settings with which pg_restore begins. Earlier servers refuse one of version 17, and a
+# materialized view may read a table with forced row security.
+SETTINGS = "/^SET transaction_timeout = 0;$/d; /^SET row_security = off;$/d;"
+# The functions of an application may rely on the usual path. For the superuser, that is not safe.
+USUAL_PATH = "/^SELECT pg_catalog.set_config(.search_path/s/.*/SET search_path = public;/;"
 # The variables of a program of PostgreSQL.
 Login = dict[str, str]
 
@@ -61,13 +67,14 @@ class Dump:
         """Returns psql's messages. Unless the part is required, it continues after an error."""
         if not part:
             return ""
+        edits = SETTINGS + (USUAL_PATH if login["PGUSER"] == LOADER else "")
         with NamedTemporaryFile("w") as chosen:
             print(*part, sep="\n", file=chosen, flush=True)
             line = [str(self.programs / "pg_restore"), f"--use-list={chosen.name}", "--file=-"]
             with (
                 subprocess.Popen([*line, *options, self.path], stdout=subprocess.PIPE) as source,
                 subprocess.Popen(
-                    WITHOUT_NEW_PARAMETER, stdin=source.stdout, stdout=subprocess.PIPE
+                    ["sed", "-e", f"1,30{{{edits}}}"], stdin=source.stdout, stdout=subprocess.PIPE
                 ) as script,
             ):
                 if source.stdout:
@@ -79,15 +86,31 @@ class Dump:
 
     def execute(self, login: Login, is_required: bool, **source: object) -> str:
         """Runs psql with `stdin` or `input`."""
-        mode = "--set=ON_ERROR_STOP=1" if is_required else "--echo-errors"
-        line = [self.programs / "psql", "--no-psqlrc", "--quiet", "--output=/dev/null", mode]
+        mode = "--echo-errors", f"--set=ON_ERROR_STOP={is_required:d}"
+        line = [self.programs / "psql", "--no-psqlrc", "--quiet", "--output=/dev/null", *mode]
         environment = os.environ | login | {"LC_ALL": "C.UTF-8"}
         ended = subprocess.run(  # type: ignore[call-overload]
             line, env=environment, stderr=subprocess.PIPE, errors="replace", check=False, **source
         )
         if ended.returncode:
-            raise Failure(ended.stderr)
+            raise Failure(ended.stderr.split(" CONNECTION '")[0][:MAX_MESSAGE])
         return str(ended.stderr)
+
+
+def add_without(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--without",
+        action="append",
+        default=[],
+        metavar="TEXT",
+        help='leave out the objects whose line in "pg_restore --list" has this text; can be repeated',
+    )
+
+
+def acting_as(login: Login, role: str) -> Login:
+    """New objects then belong to this role."""
+    escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
+    return login | {"PGOPTIONS": f"{login['PGOPTIONS']} -c role={escaped}"}
 
 
 def as_superuser(database: str) -> Login:

@@ -21,7 +21,10 @@ HERE = Path(__file__).resolve().parent
 VERSIONS = Path("/usr/lib/postgresql")
 DATABASES = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate"
 # The owner of a database can give it other defaults, which would apply to the superuser too.
-SESSION = "-c search_path=pg_catalog -c default_transaction_read_only=off -c statement_timeout=0"
+SESSION = (
+    "-c search_path=pg_catalog -c default_transaction_read_only=off -c statement_timeout=0 "
+    "-c lock_timeout=0 -c idle_session_timeout=0 -c idle_in_transaction_session_timeout=0"
+)
 DECLARED = Declared(
     int(os.environ.get("POSTGRES_VERSION") or 0) or None,
     bool(os.environ.get("POSTGRES_VERSION_ASSUMED")),
@@ -110,6 +113,8 @@ def connect(host: str | Path, database: str = "template1", **options: Any) -> Co
     }
     server: Connection = psycopg2.connect(host=str(host), dbname=database, **defaults | options)
     server.autocommit = True
+    if version_of(server) >= 17:
+        query(server, "SET transaction_timeout = 0")
     return server
 
 

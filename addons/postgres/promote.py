@@ -1,6 +1,7 @@
 #!/usr/bin/python3 -B
-"""promote [DATABASE]...: makes the databases of this copy those of production; by default all."""
+"""Makes the databases of this copy those of production."""
 
+import argparse
 import os
 import sys
 from contextlib import closing
@@ -8,7 +9,8 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 
 from decide import Failure, dump
-from loading import Dump, as_member, as_superuser
+from decide.dump import Loader
+from loading import WITHOUT, Dump, acting_as, add_without, as_member, as_superuser
 from postgres import (
     DATABASES,
     Connection,
@@ -82,7 +84,7 @@ def rename_back(copy: Connection) -> None:
         query(copy, RENAME, names=[incoming(name), name])
 
 
-def send(copy: Connection, primary: Connection, name: str, version: int) -> None:
+def send(copy: Connection, primary: Connection, name: str, version: int, texts: list[str]) -> None:
     """Only --create keeps the locale, the rights and the settings of a database, and it keeps the name."""
     new = incoming(name)
     [owner] = column(
@@ -99,34 +101,51 @@ def send(copy: Connection, primary: Connection, name: str, version: int) -> None
             rename_back(copy)
         source = Dump(file.name, version)
         source.load(source.database_entries(), as_superuser("template1"), "--create")
-        first, rows, rest = dump.around_rows(source.entries)
-        source.load(first, as_superuser(new))
-        with as_member(primary, new, [owner, "pg_write_all_data"]) as login:
-            source.load(rows, login)
-        source.load(rest, as_superuser(new))
+        wanted, unwanted = dump.without(source.entries, texts)
+        wanted, views = dump.without(wanted, [dump.REFRESH])
+        with as_member(primary, new, [owner, "pg_write_all_data"]) as writer:
+            logins = {
+                Loader.SUPERUSER: as_superuser(new),
+                Loader.APPLICATION: acting_as(writer, owner),
+                Loader.WRITER: writer,
+            }
+            for loader, part in dump.steps(wanted, owner):
+                source.load(part, logins[loader])
+            messages = "".join(
+                source.load(part, logins[loader], is_required=False)
+                for loader, part in dump.steps(views, owner)
+            )
+    for line in dump.omissions(messages):
+        say(line)
+    for entry in unwanted:
+        say(f"Left out, as you have asked: {dump.title(entry)}")
     if unlogged:
         say(f"A restore has no WAL of unlogged tables, so these start empty: {', '.join(unlogged)}")
 
 
-def promote() -> None:
+def promote(chosen: list[str], unwanted: list[str]) -> None:
     copy, primary = connect(COPY), begin()
     rename_back(copy)
     present = [name for name in column(copy, DATABASES) if not name.startswith(INCOMING)]
-    names = sorted(set(sys.argv[1:])) or [name for name in present if not REPLACED.search(name)]
+    names = sorted(set(chosen)) or [name for name in present if not REPLACED.search(name)]
     if not set(names) <= set(present):
-        raise Failure(f"{__doc__} The copy has {', '.join(present)}.")
+        raise Failure(f"the copy has only {', '.join(present)}")
     # After an upgrade, the copy may have an earlier version than production.
     version = max(version_of(copy), version_of(primary))
     restore_roles(copy, primary, names, programs(version))
     for name in names:
         say(f"Loading {name}")
         try:
-            send(copy, primary, name, version)
+            send(copy, primary, name, version, unwanted)
         except Failure as error:
-            raise Failure(f"{error}; the databases of production are unchanged") from error
+            raise Failure(f"{error}; production is unchanged; {WITHOUT}") from error
     swap(primary, names)
 
 
+parser = argparse.ArgumentParser("promote", description=__doc__)
+parser.add_argument("database", nargs="*", help="by default, all")
+add_without(parser)
+arguments = parser.parse_args()
 if not (COPY / "hba.conf").exists():
     sys.exit("promote runs only in a restored copy")
-main(promote)
+main(lambda: promote(arguments.database, arguments.without))

@@ -78,7 +78,10 @@ def disconnect_readers(standby: str, former: list[str]) -> None:
 def swap(primary: Connection, names: list[str]) -> None:
     for name in names:
         with closing(production(incoming(name))) as loaded:
-            query(loaded, "ANALYZE")
+            try:
+                query(loaded, "ANALYZE")
+            except psycopg2.DatabaseError as error:
+                say(f"Some tables of {name} have no statistics: {error.diag.message_primary}")
     ending = time.strftime("_before_%Y%m%d_%H%M%S", time.gmtime())
     kept = {name: name[:40] + ending for name in column(primary, ALL) if name in names}
     renames = [*kept.items(), *((incoming(name), name) for name in names)]

@@ -13,7 +13,8 @@ import psycopg2
 
 import backrest
 from decide import Document, Failure, backups
-from member import UNIT, notify_ready
+from decide.configuration import OWN
+from member import PRIMARY_HOST, UNIT, get, notify_ready
 from postgres import main, production, say
 from recovery import archive_until_now, start_copy
 
@@ -25,7 +26,8 @@ def choose(text: str) -> tuple[Document, datetime | None]:
     listed = backrest.backups()
     try:
         if until:
-            return backups.before(listed, until), until
+            abandoned = get("/config", PRIMARY_HOST).get(OWN, {}).get("abandoned", {})
+            return backups.before(listed, until, abandoned), until
         if text == "previous":
             return backups.previous(listed, backrest.stanza_of(production())), None
         return backups.named(listed, text), None

@@ -14,7 +14,7 @@ import directories
 import settings
 from decide import Document, Failure
 from decide.configuration import OWN, with_declared
-from decide.versions import renames, to_run
+from decide.versions import ACTIVE, renames, to_run
 from member import (
     ADDRESS,
     CONFIGURATION,
@@ -54,6 +54,9 @@ def select_data(store: Store) -> None:
         )
     for old, new in renames(directories.databases(), stored.get(OWN, {}), valid):
         say(f"Renaming {STATE / old} to {new}")
+        if new == ACTIVE and DATA.exists() and not directories.database_in(DATA):
+            # An interrupted copy of the abandoned database.
+            shutil.rmtree(DATA)
         (STATE / old).rename(STATE / new)
 
 

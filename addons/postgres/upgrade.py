@@ -5,6 +5,7 @@ Under the name revert-upgrade, it returns to the database as it was just before 
 """
 
 import fcntl
+import re
 import subprocess
 import sys
 import time
@@ -13,8 +14,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import directories
+import settings
 from decide import Document, Failure
 from decide.configuration import OWN, merged
+from decide.election import Position
 from decide.versions import ACTIVE, DECLARATION, Database
 from member import DATA, NAME, RUNTIME, STATE, UNIT, UPGRADE_LOCK, ask, get, members
 from postgres import HERE, main, programs, run, say
@@ -32,9 +35,19 @@ def upgrade_data(version: int, *options: str) -> None:
         raise SystemExit(1)
 
 
+def check_settings(version: int) -> None:
+    """No member would start with a parameter that the other version lacks."""
+    try:
+        declared = settings.declared(Path(f"/opt/fleet/{UNIT}/patroni.yml"))
+        settings.check_parameters(declared, programs(version))
+    except Failure as error:
+        raise Failure(f"for PostgreSQL {version}: {error}; the database is unchanged") from error
+
+
 def check(version: int) -> None:
     if ask("/primary")[0] != 200 or get("/patroni").get("pause"):
         raise Failure(f'{NAME} is not the primary, or Patroni is paused; see "fleetctl why {UNIT}"')
+    check_settings(version)
     upgrade_data(version, "--check")
 
 
@@ -77,6 +90,13 @@ def record(store: Store, database: Database, more: Document) -> None:
     store.edit(change)
 
 
+def last_checkpoint(database: Database) -> Position:
+    control = run(programs(database.version) / "pg_controldata", DATA, env={"LC_ALL": "C"})
+    [(high, low)] = re.findall(r"Latest checkpoint location: +(\w+)/(\w+)", control)
+    [timeline] = re.findall(r"Latest checkpoint's TimeLineID: +(\d+)", control)
+    return int(timeline), (int(high, 16) << 32) + int(low, 16)
+
+
 def upgrade(version: int) -> None:
     store, old = Store(), directories.databases()[ACTIVE]
     with paused(store, old):
@@ -84,31 +104,35 @@ def upgrade(version: int) -> None:
         if ask("/primary")[0] != 200:
             raise Failure(f"{NAME} is no longer the primary; the database is unchanged")
         run(programs(old.version) / "pg_ctl", "stop", "--pgdata", DATA, "--timeout=600")
+        end = last_checkpoint(old)
         upgrade_data(version, SEGMENT_MEGABYTES)
         result = Path(f"{DATA}.upgraded")
         new = directories.database_in(result)
         if not new:
             raise Failure(f"pg_upgrade has left no database in {result}")
         result.rename(STATE / new.directory)
-        record(store, new, {"previous": old.identifier})
+        record(store, new, {"previous": old.identifier, "end": end, "required": None})
     say(f"Upgraded to PostgreSQL {version}. Each member keeps {STATE / old.directory}.")
 
 
 def revert() -> None:
     store, present = Store(), directories.databases()
-    previous = store.read()[1].get(OWN, {}).get("previous")
-    old = next((it for it in present.values() if it.identifier == previous), None)
-    if not old or ACTIVE not in present or ask("/read-only-sync")[0] != 200:
-        raise Failure(f"{NAME} has no database from before an upgrade, or is not in sync")
-    programs(old.version)
-    new = present[ACTIVE]
+    state = store.read()[1].get(OWN, {})
+    old = next((it for it in present.values() if it.identifier == state.get("previous")), None)
+    if not old:
+        raise Failure(f"{NAME} has no database from before an upgrade")
+    check_settings(old.version)
+    new = Database(state["database"], state["versions"][state["database"]])
     if sys.argv[1:] != ["--yes"]:
         raise Failure(
             f"this returns to PostgreSQL {old.version}, without the writes since the upgrade; "
             "to do that, add --yes"
         )
     with paused(store, new):
-        record(store, old, {"previous": None, "reverted": new.version})
+        more = {"previous": None, "reverted": new.version, "required": state["end"]}
+        record(store, old, more | {"abandoned": {new.identifier: time.time()}})
+        # It names the members that have all commits of the new database.
+        store.client.delete_sync_state()
     say(f"Returning to PostgreSQL {old.version}. The later writes stay in {STATE / new.directory}.")
     say(f"Now write {old.version} into {DECLARATION}, and apply.")
 

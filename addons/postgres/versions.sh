@@ -5,7 +5,7 @@
 choose_version() {
     local existing=$1 declared=$2 is_assumed=$3 installed=$4
     local version=${declared:-${existing:-${installed##*$'\n'}}} needed
-    if [[ $existing && $is_assumed && $version != "$existing" ]]; then
+    if [[ $existing && $is_assumed ]] && ((version > existing)); then
         echo "the data is from PostgreSQL $existing; write $existing into the file postgres-version" >&2
         return 1
     fi

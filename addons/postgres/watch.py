@@ -5,22 +5,34 @@ import fcntl
 import json
 import os
 import pwd
-import signal
-import subprocess
+import socket
+import struct
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import yaml
 
 import directories
 import settings
 from decide import Document, Failure
 from decide.configuration import OWN
-from decide.election import Keys, Position, needs_other_machines, position, reason_to_wait
+from decide.election import (
+    NO_DATABASE,
+    OUTDATED,
+    Keys,
+    Position,
+    lacks_commits,
+    needs_other_machines,
+    position,
+    reason_to_wait,
+)
+from decide.versions import renames
 from member import (
     ADDRESS,
     CONFIGURATION,
@@ -36,13 +48,17 @@ from member import (
     get,
     members,
 )
-from postgres import programs, run, say, state_of, version_in
+from postgres import run, say, state_of
 from store import Store
 
 SMALLEST_DATABASE = 1 << 20
 # A postmaster hangs if it leaves this many connections in a row unanswered for PATIENCE seconds.
 PROBES, PATIENCE = 3, 3
-NO_RESPONSE = 2
+SOCKET = f"{RUNTIME}/.s.PGSQL.{os.environ['PGPORT']}"
+SSL_REQUEST = struct.pack("!II", 8, 80877103)
+# For each configuration, the seconds in which Patroni has reported a failed start.
+FAILED_STARTS = Counter[str]()
+MAX_FAILED_STARTS = 10
 
 
 def other_machines_with_data() -> set[str]:
@@ -71,11 +87,14 @@ def allow_to_lead() -> None:
     if not start:
         return
     own, keys, others = position(status), Keys.NONE, {}
-    if get("/config"):
+    if stored := get("/config"):
         keys = Keys.WITHOUT_LEADER if status.get("cluster_unlocked") else Keys.WITH_LEADER
     if needs_other_machines(own, keys):
         others = {machine: final_position(machine) for machine in other_machines_with_data()}
-    if reason := reason_to_wait(own, keys, others, f"{EXEC} patronictl remove pg"):
+    reason = reason_to_wait(own, keys, others, f"{EXEC} patronictl remove pg")
+    if lacks_commits(own, stored.get(OWN, {}).get("required", [])):
+        reason = OUTDATED
+    if reason:
         REASON.write_text(reason)
         return
     # The member may have started again meanwhile.
@@ -93,11 +112,35 @@ def follow_address() -> None:
         ask("/reload", {})
 
 
-def probe() -> int:
-    """Returns the exit code of pg_isready."""
-    line = [f"{programs(version_in(DATA))}/pg_isready", "--quiet", f"--timeout={PATIENCE}"]
-    login = f"--host={RUNTIME}", "--username=postgres"
-    return subprocess.run([*line, *login], check=False, user=os.geteuid()).returncode
+def is_silent() -> bool:
+    """Whether a new connection gets no answer. This request needs no catalog, which may be locked."""
+    with socket.socket(socket.AF_UNIX) as server:
+        server.settimeout(PATIENCE)
+        try:
+            server.connect(SOCKET)
+            server.sendall(SSL_REQUEST)
+            server.recv(1)
+        except TimeoutError:
+            return True
+        except BlockingIOError:
+            # Its queue of connections is full.
+            time.sleep(PATIENCE)
+            return True
+        except OSError:
+            pass
+    return False
+
+
+def postmaster() -> int | None:
+    """Returns the process of a server that has started. Its files outlive a power cut."""
+    if state_of(DATA) not in ("ready", "standby"):
+        return None
+    with suppress(OSError, IndexError):
+        pid = (DATA / "postmaster.pid").read_text().split()[0]
+        has_socket = Path(f"{SOCKET}.lock").read_text().split()[0] == pid
+        if has_socket and os.stat(f"/proc/{pid}").st_uid == os.geteuid():
+            return int(pid)
+    return None
 
 
 def repair_double_start() -> None:
@@ -111,55 +154,79 @@ def repair_double_start() -> None:
         status = get("/patroni")
         return "failed" in status.get("state", "") and not status.get("pause")
 
-    if has_failed() and probe() == 0 and has_failed():
+    if has_failed() and postmaster() and has_failed():
         answer = ask("/restart", {"timeout": 300}, timeout=30)
         say(f"Patroni has lost track of PostgreSQL: {answer[1]}")
 
 
 def stored_configuration() -> Document:
     """Patroni's copy of it. Its API does not answer while PostgreSQL hangs."""
-    return dict(json.loads((DATA / "patroni.dynamic.json").read_text()))
+    with suppress(FileNotFoundError, ValueError):
+        return dict(json.loads((DATA / "patroni.dynamic.json").read_text()))
+    return {}
 
 
 def end_hanging_postmaster() -> None:
     """Patroni keeps its own connection, and so does not notice that new ones get no answer."""
 
-    def postmaster() -> int | None:
-        if state_of(DATA) not in ("ready", "standby"):
-            return None
-        pid = int((DATA / "postmaster.pid").read_text().split()[0])
-        # The file outlives a power cut.
-        with suppress(OSError):
-            return (
-                pid if os.stat(f"/proc/{pid}").st_uid == os.geteuid() and owns_socket(pid) else None
-            )
-        return None
-
-    def owns_socket(pid: int) -> bool:
-        lock = RUNTIME / f".s.PGSQL.{os.environ['PGPORT']}.lock"
-        return lock.read_text().split()[:1] == [str(pid)]
-
-    def is_silent() -> bool:
-        start = time.monotonic()
-        return probe() == NO_RESPONSE and time.monotonic() - start > PATIENCE - 1
-
     pid = postmaster()
     hangs = pid and all(is_silent() and postmaster() == pid for _ in range(PROBES))
     if pid and hangs and not stored_configuration().get("pause"):
         say(f"The postmaster has not answered for {PROBES * PATIENCE} s; killing it")
-        os.kill(pid, signal.SIGKILL)
+        # A session that hangs too would keep its client waiting for ever.
+        with suppress(psutil.Error):
+            for process in [psutil.Process(pid), *psutil.Process(pid).children()]:
+                with suppress(psutil.NoSuchProcess):
+                    process.kill()
+
+
+def kill_member(signal: str) -> None:
+    """systemd ends what is left of the member, and starts it again."""
+    options = "--kill-who=main", f"--signal={signal}"
+    run("systemctl", "kill", *options, f"{RUNTIME.name}.service", user=0)
+
+
+def end_hanging_patroni() -> None:
+    """Its server loses the standbys to a new primary, and the clients wait for their commits for ever."""
+    stored, start = stored_configuration(), time.monotonic()
+    patience = stored.get("ttl", 30)
+    ask("/liveness", timeout=patience)
+    if time.monotonic() - start >= patience and not ask("/liveness", timeout=2)[0]:
+        say(f"Patroni has not answered for {patience} s; killing the member")
+        kill_member("KILL")
+
+
+def fail_with_bad_settings() -> None:
+    """Patroni repeats a failed start for ever. A crash of the unit makes "fleetctl apply" roll back."""
+    configuration = CONFIGURATION.read_text()
+    if not TAG.exists() or get("/patroni").get("state") != "start failed":
+        return
+    FAILED_STARTS[configuration] += 1
+    if FAILED_STARTS[configuration] == MAX_FAILED_STARTS:
+        say("PostgreSQL does not start; killing the member")
+        kill_member("KILL")
 
 
 def follow_version() -> None:
     """An empty member may have started before there was a primary, with another version."""
     status = get("/patroni")
-    if not status or position(status) not in (None, (0, 0)):
+    if not status or position(status) not in (None, NO_DATABASE):
         return
     needed = directories.needed_version()
     started = Path(yaml.safe_load(CONFIGURATION.read_text())["postgresql"].get("bin_dir", ""))
     if needed and started.name and started.parent.name != str(needed):
         say(f"The database is from PostgreSQL {needed}; restarting the member")
-        run("systemctl", "kill", "--kill-who=main", f"{RUNTIME.name}.service", user=0)
+        kill_member("TERM")
+
+
+def follow_database() -> None:
+    """Patroni ends if it has the wrong database, but waits for ever if it has none."""
+    stored = get("/config")
+    state, is_empty = stored.get(OWN, {}), position(get("/patroni")) == NO_DATABASE
+    steps = renames(directories.databases(), state, state.get("database"))
+    if steps and is_empty and not stored.get("pause"):
+        say("The upgrade was reverted; restarting the member")
+        kill_member("TERM")
 
 
 def end_abandoned_upgrade() -> None:
@@ -195,9 +262,12 @@ def watch() -> None:
     tasks = [
         (allow_to_lead, 1),
         (end_hanging_postmaster, 2),
+        (end_hanging_patroni, 1),
+        (fail_with_bad_settings, 1),
         (follow_address, 2),
         (repair_double_start, 2),
         (follow_version, 5),
+        (follow_database, 5),
         (end_abandoned_upgrade, 5),
     ]
     pool = ThreadPoolExecutor(len(tasks))

@@ -25,10 +25,15 @@ class Backups(unittest.TestCase):
     def test_the_backup_that_a_restore_begins_with(self) -> None:
         listed = first, second, third = [backup("pg-1", 10), backup("pg-1", 20), backup("pg-2", 30)]
         for time, expected in [(11, first), (20, first), (21, second), (99, third)]:
-            self.assertEqual(backups.before(listed, datetime.fromtimestamp(time, UTC)), expected)
+            self.assertEqual(
+                backups.before(listed, datetime.fromtimestamp(time, UTC), {}), expected
+            )
+        for time, expected in [(35, third), (45, second)]:
+            until = datetime.fromtimestamp(time, UTC)
+            self.assertEqual(backups.before(listed, until, {"2": 40}), expected)
         self.assertEqual(backups.previous(listed, "pg-2"), second)
         self.assertEqual(backups.named(listed, "pg-1"), second)
-        self.assertRaises(Failure, backups.before, listed, datetime.fromtimestamp(10, UTC))
+        self.assertRaises(Failure, backups.before, listed, datetime.fromtimestamp(10, UTC), {})
         self.assertRaisesRegex(Failure, "several", backups.previous, listed, "pg-3")
         self.assertRaisesRegex(Failure, "no earlier", backups.previous, [third], "pg-2")
         self.assertRaises(Failure, backups.named, listed, "pg-3")

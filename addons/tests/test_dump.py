@@ -52,10 +52,14 @@ class Dump(unittest.TestCase):
         rows = ["30; 0 16410 TABLE DATA public people u1"]
         self.assertEqual(dump.sort(rows, []).required, rows)
 
-    def test_rights_are_loaded_after_the_rows(self) -> None:
+    def test_the_superuser_restores_no_object_of_the_application(self) -> None:
+        steps = dump.steps(dump.entries(HOSTED), "u1")
         self.assertEqual(
-            [numbers(part) for part in dump.around_rows(dump.entries(HOSTED))],
-            [[5, 6, 2, 90, 20, 21], [30, 31], [91, 32, 40, 41, 42, 43]],
+            [(who.name[0], numbers(part)) for who, part in steps],
+            [
+                *[("S", [5, 6, 2, 90]), ("A", [20, 21]), ("W", [30, 31])],
+                *[("A", [32, 40, 41, 42]), ("S", [43, 91])],
+            ],
         )
 
     def test_the_locale_and_the_properties_of_the_database(self) -> None:

@@ -9,6 +9,7 @@ from decide.election import (
     Position,
     Step,
     approach,
+    lacks_commits,
     needs_other_machines,
     position,
     reason_to_wait,
@@ -49,6 +50,12 @@ class Election(unittest.TestCase):
                 self.assertEqual(reason_to_wait(own, keys, others, "remove"), reason)
                 if not needs_other_machines(own, keys):
                     self.assertEqual(reason_to_wait(own, keys, {"z": None}, "remove"), reason)
+
+    def test_who_may_lead_after_a_revert(self) -> None:
+        cases = [(OLD, [], False), (OLD, [1, 900], False), (OLD, [1, 901], True)]
+        for own, end, expected in [*cases, (OLD, [2, 50], True), (NEW, [1, 901], False)]:
+            with self.subTest(own=own, end=end):
+                self.assertEqual(lacks_commits(own, end), expected)
 
     def test_only_a_leader_that_answers_is_asked_to_switch_over(self) -> None:
         for leader, is_synchronous, step in [

@@ -17,6 +17,7 @@ class Health(unittest.TestCase):
             ("", 0, "has not reached the cluster's store"),
             (f"{leader}, b replica creating replica, {other}", 999, "copying the database"),
             (f"{leader}, b replica stopped, {other}", 999, "as for pg_rewind"),
+            (f"{leader}, b replica start failed, {other}", 999, "does not start; see JOURNAL"),
             (f"{leader}, b replica running, {other}", 5, "catching up"),
             (f"{leader}, b replica running", 999, "no other standby is in sync"),
             (f"{leader}, b replica running, {other}", 999, "EXEC patronictl reinit --force pg b"),

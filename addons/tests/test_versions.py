@@ -38,6 +38,7 @@ class Versions(unittest.TestCase):
             (15, NONE, [17], "install the package postgresql-15"),
             (17, Declared(15), [15, 17], "17"),
             (17, ASSUMED, [15, 17], "17"),
+            (18, ASSUMED, [17, 18], "18"),
             (
                 15,
                 ASSUMED,

@@ -21,8 +21,13 @@ def parse_time(text: str, now: float) -> datetime:
     return until
 
 
-def before(backups: list[Document], until: datetime) -> Document:
-    """Returns the last backup that was complete at a time. `backups` has the latest last."""
+def before(backups: list[Document], until: datetime, abandoned: dict[str, float]) -> Document:
+    """Returns the last backup that was complete at a time. `backups` has the latest last.
+
+    `abandoned` has the identifiers of the databases whose upgrade was reverted, with the times.
+    """
+    gone = tuple(f"-{name}" for name, time in abandoned.items() if time < until.timestamp())
+    backups = [it for it in backups if not it["stanza"].endswith(gone)]
     earlier = [it for it in backups if it["timestamp"]["stop"] + 1 <= until.timestamp()]
     if not earlier:
         raise Failure("no base backup is older than that time")

@@ -2,14 +2,22 @@
 
 import re
 from dataclasses import dataclass, field
+from enum import Enum, auto
+from itertools import groupby
 
 from decide import Failure
 
-# A hosted provider adds these for its own roles and services. They hold no rows of the application.
+REFRESH = "MATERIALIZED VIEW DATA "
+# A hosted provider adds most of these for its own roles and services. They hold no rows of the application.
 OPTIONAL = (
     *("ACL ", "DEFAULT ACL ", "COMMENT ", "SECURITY LABEL ", "POLICY ", "EVENT TRIGGER "),
     *("PUBLICATION ", "SUBSCRIPTION ", "FOREIGN DATA WRAPPER ", "SERVER ", "USER MAPPING "),
-    "FOREIGN TABLE ",
+    *("FOREIGN TABLE ", REFRESH),
+)
+# These evaluate no expression as the session's user, and may need more rights than their owner has.
+WITHOUT_CODE = (
+    *("SCHEMA ", "EXTENSION ", "ACL ", "DEFAULT ACL ", "COMMENT ", "SECURITY LABEL "),
+    *("FK CONSTRAINT ", "PUBLICATION ", "SUBSCRIPTION ", "SERVER ", "USER MAPPING "),
 )
 # A new database has these already.
 PRESENT = ("SCHEMA - public ", "COMMENT - EXTENSION ", "COMMENT - SCHEMA public ")
@@ -47,14 +55,13 @@ class Parts:
 def sort(listed: list[str], unwanted: list[str]) -> Parts:
     parts, titles = Parts(), set(map(title, listed))
     has_extensions = any(it.startswith("EXTENSION ") for it in titles)
-    for entry in listed:
+    wanted, parts.unwanted = without(listed, unwanted)
+    for entry in wanted:
         text = title(entry)
         definition = re.sub(r"^(TABLE) DATA |^(SEQUENCE) SET ", r"\1\2 ", text)
-        if any(part in text for part in unwanted):
-            parts.unwanted.append(entry)
-        elif text.startswith(PRESENT):
+        if text.startswith(PRESENT):
             continue
-        elif text.startswith("SCHEMA "):
+        if text.startswith("SCHEMA "):
             parts.schemas.append(entry)
         elif text.startswith("EXTENSION "):
             parts.extensions.append(entry)
@@ -67,13 +74,39 @@ def sort(listed: list[str], unwanted: list[str]) -> Parts:
     return parts
 
 
-def around_rows(listed: list[str]) -> tuple[list[str], list[str], list[str]]:
-    """Returns the entries before the rows of tables, these rows, and the rest with all rights."""
-    rows = [entry for entry in listed if title(entry).startswith("TABLE DATA ")]
-    start = listed.index(rows[0]) if rows else len(listed)
-    first = [it for it in listed[:start] if not title(it).startswith(("ACL ", "DEFAULT ACL "))]
-    taken = {*first, *rows}
-    return first, rows, [entry for entry in listed if entry not in taken]
+def without(listed: list[str], texts: list[str]) -> tuple[list[str], list[str]]:
+    """Returns the entries that have none of the texts, and the others."""
+    unwanted = [entry for entry in listed if any(text in title(entry) for text in texts)]
+    return [entry for entry in listed if entry not in unwanted], unwanted
+
+
+class Loader(Enum):
+    """Who loads an entry when a database is restored with its owners."""
+
+    SUPERUSER = auto()
+    APPLICATION = auto()
+    # May write to the tables of all owners.
+    WRITER = auto()
+
+
+def steps(listed: list[str], application: str) -> list[tuple[Loader, list[str]]]:
+    """Returns the entries of a restore in order. The code of an application never runs as the superuser.
+
+    The application may need its rights in a schema, but other rights could keep the rows out.
+    """
+
+    def loader(entry: str) -> Loader:
+        text = title(entry)
+        if text.startswith("TABLE DATA "):
+            return Loader.WRITER
+        is_own = text.endswith(f" {application}") and not text.startswith(WITHOUT_CODE)
+        return Loader.APPLICATION if is_own else Loader.SUPERUSER
+
+    def is_late(entry: str) -> bool:
+        text = title(entry)
+        return text.startswith(("ACL ", "DEFAULT ACL ")) and not text.startswith("ACL - SCHEMA ")
+
+    return [(who, list(run)) for who, run in groupby(sorted(listed, key=is_late), loader)]
 
 
 def owners(listed: list[str]) -> set[str]:

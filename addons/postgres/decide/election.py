@@ -9,6 +9,7 @@ from decide import Document
 Position = tuple[int, int]
 NO_DATABASE = (0, 0)
 EMPTY = "this member has no database yet"
+OUTDATED = "this member lacks commits from before the upgrade; start the others"
 
 
 def position(status: Document) -> Position | None:
@@ -33,6 +34,11 @@ def needs_other_machines(own: Position | None, keys: Keys) -> bool:
     return own is not None and (
         keys is Keys.NONE or (keys, own) == (Keys.WITHOUT_LEADER, NO_DATABASE)
     )
+
+
+def lacks_commits(own: Position | None, end: list[int]) -> bool:
+    """After a reverted upgrade, Patroni does not know who had followed the old database to its `end`."""
+    return own is not None and own != NO_DATABASE and list(own) < end
 
 
 def reason_to_wait(

@@ -52,6 +52,8 @@ def problem_of_standby(own: Member, members: dict[str, Document]) -> str:
         return "copying the database from the primary"
     if state in ("stopped", "stopping"):
         return f"PostgreSQL is stopped, as for pg_rewind; see {own.journal}"
+    if "failed" in str(state):
+        return f"PostgreSQL does not start; see {own.journal}"
     if own.unchanged < STUCK:
         return "catching up with the primary"
     if not any(it["role"] == "sync_standby" for name, it in members.items() if name != own.name):

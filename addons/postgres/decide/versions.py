@@ -51,7 +51,7 @@ def to_run(existing: int | None, declared: Declared, installed: list[int]) -> in
     version = existing or declared.version or max(installed, default=None)
     if version not in installed:
         raise Failure(f"install the package postgresql{f'-{version}' if version else ''}")
-    if declared.is_assumed and version != declared.version:
+    if declared.is_assumed and version < (declared.version or 0):
         raise Failure(f"the data is from PostgreSQL {version}; write {version} into {DECLARATION}")
     return version
 

@@ -193,7 +193,7 @@ fn postgres() -> Result<()> {
     ];
     follow(&cluster, "postgres", &sections)?;
     wait_for_output(&cluster, "resolve pg", "3 of 3 ready")?;
-    let hang = ["systemctl", "kill", "--signal=STOP", "pg"];
+    let hang = ["systemctl", "kill", "--signal=STOP", "pg-watch", "pg"];
     cluster.machine("m3")?.read(hang)?;
     wait_for_output(&cluster, "resolve pg", "2 of 3 ready")?;
     follow(&cluster, "postgres", &["When a standby is down"])

@@ -163,6 +163,9 @@ fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
         keeps_orders(database, "hanging postmaster", |primary| {
             faults::hang_postmaster(database, primary)
         })?;
+        keeps_orders(database, "hanging primary", |primary| {
+            faults::hang(primary, "all")
+        })?;
         keeps_orders(database, "power cut of all machines", |_| {
             let machines = cluster.lab.machines();
             machines.iter().try_for_each(Machine::kill)?;
@@ -210,12 +213,12 @@ fn postgres_switches_over_before_maintenance() -> Result<()> {
         })?;
         keeps_orders(database, "reboot of the last standby", |primary| {
             let [last, broken] = standbys(cluster, primary)?;
-            broken.read(["systemctl", "kill", "--signal=STOP", "pg"])?;
+            broken.read(["systemctl", "kill", "--signal=STOP", "pg-watch", "pg"])?;
             wait_for_text(&["2 of 3 ready"], || cluster.fleetctl("resolve pg"))?;
             let refused = cluster.try_fleetctl(&format!("reboot {}", last.name()))?;
             ensure_failed_with(&refused, "pg.service would leave 1 (MinReady=2)")?;
             broken
-                .read(["systemctl", "kill", "--signal=CONT", "pg"])
+                .read(["systemctl", "kill", "--signal=CONT", "pg-watch", "pg"])
                 .map(drop)
         })
         .map(drop)

@@ -63,10 +63,13 @@ const REDIS: Addon = Addon {
     ],
 };
 
+/// The extension whose library the server must load when it starts.
+const STATISTICS: &str = "pg_stat_statements";
+
 /// The extensions that only a superuser may create: each with the words by which a project's
 /// dependencies or schema ask for it, and the end of its package's name.
 const EXTENSIONS: [(&str, &[&str], Option<&str>); 3] = [
-    ("pg_stat_statements", &["pg_stat_statements"], None),
+    (STATISTICS, &[STATISTICS], None),
     ("postgis", &["postgis", "geoalchemy"], Some("postgis-3")),
     (
         "vector",
@@ -100,6 +103,18 @@ impl Converter<'_> {
                      postgresql-VERSION-{package}"
                 );
                 self.note(Place::of_file("--postgres"), message);
+            }
+        }
+        if names.contains(&STATISTICS) {
+            // the first paragraph of each file ends with its parameters
+            for (file, start) in [
+                ("postgresql.conf", "shared_preload_libraries = "),
+                ("patroni.yml", "    shared_preload_libraries: "),
+            ] {
+                if let Some(text) = self.result.files.get_mut(file) {
+                    let end = text.find("\n\n").map_or(text.len(), |it| it + 1);
+                    text.insert_str(end, &format!("{start}{STATISTICS}\n"));
+                }
             }
         }
         let file = self.result.files.get_mut(&format!("{unit}.service"));

@@ -37,10 +37,15 @@ impl Converter<'_> {
             .earlier
             .units
             .get(&format!("{name}-db.service"));
-        if earlier.is_some_and(|text| text.contains("StateDirectory=")) {
+        if let Some(unit) = earlier.filter(|text| text.contains("StateDirectory=")) {
+            let dump = if unit.contains("@postgres") {
+                "dump"
+            } else {
+                "pg_dump --format=custom"
+            };
             let message = format!(
                 "the data of --postgres does not move by itself; before you apply, stop the \
-                 application, save \"fleetctl exec {name}-db pg_dump --format=custom\", and stop \
+                 application, save \"fleetctl exec {name}-db {dump}\", and stop \
                  {name}-db; apply then asks for that dump"
             );
             self.note(Place::of_file("--postgres-ha"), message);

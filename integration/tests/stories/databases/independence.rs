@@ -21,7 +21,13 @@ fn a_standby_and_the_archive_may_be_down_during_a_release() -> Result<()> {
         cluster.fleetctl("move shop-pg-archive m3")?;
         cluster.fleetctl("move shop-worker m1")?;
         let m3 = cluster.machine("m3")?;
-        m3.read(["systemctl", "kill", "--signal=STOP", "shop-pg"])?;
+        m3.read([
+            "systemctl",
+            "kill",
+            "--signal=STOP",
+            "shop-pg-watch",
+            "shop-pg",
+        ])?;
         wait_for_output(cluster, "why shop-pg", "unhealthy")?;
         release(&shop, "with a standby that hangs")?;
         m3.kill()?;
@@ -42,6 +48,8 @@ fn settings_of_three_servers_take_effect_by_apply() -> Result<()> {
         };
         set("max_conections: 200")?;
         ensure_failed_with(&shop.try_apply()?, "max_conections")?;
+        set("shared_preload_libraries: missing")?;
+        ensure_failed_with(&shop.try_apply()?, "rolled back")?;
         // a standby refuses a lower limit than the primary has
         for limit in ["200", "50"] {
             set(&format!("max_connections: {limit}"))?;

@@ -5,7 +5,7 @@ use integration::{Backing, Cluster, Fleet, Lab, Version};
 
 use super::{Application, ensure_contains};
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{ensure_failed_with, fleet, guide, run_story, shell, stderr_of};
+use crate::support::{edit, ensure_failed_with, fleet, guide, run_story, shell, stderr_of};
 
 const ADD_GRACE: &str = "INSERT INTO people (name) VALUES ('Grace')";
 
@@ -25,6 +25,7 @@ fn upgrade<'a>(cluster: &'a Cluster, option: &str) -> Result<Application<'a>> {
     ensure_failed_with(&shop.try_apply()?, "reg*")?;
     shop.wait_for_people("Ada", 15)?;
     shop.sql("DROP TABLE obstacle")?;
+    shop.sql(super::restores::FRAGILE)?;
 
     shell(cluster, "m1", "cd /root/units; ln -s shop/deploy")?;
     guide::follow(
@@ -58,14 +59,58 @@ fn three_servers_are_upgraded_and_go_back() -> Result<()> {
     cluster.fleetctl("exec shop-pg-archive archive backup")?;
     shop.wait_for_people("Ada,Grace", 17)?;
 
-    cluster.fleetctl("exec --machine m1 shop-pg revert-upgrade --yes")?;
+    let revert = "exec --machine m1 shop-pg revert-upgrade --yes";
+    let settings = shop.file("patroni.yml");
+    edit(cluster, &settings, "archive_timeout", "transaction_timeout")?;
+    shop.apply()?;
+    ensure_failed_with(&cluster.try_fleetctl(revert)?, "transaction_timeout")?;
+    edit(cluster, &settings, "transaction_timeout", "archive_timeout")?;
+    shop.apply()?;
+    shop.lead_from("m2")?;
+    cluster.fleetctl(revert)?;
     shop.wait_for_people("Ada", 15)?;
     declare(&shop, "15")?;
     shop.apply()?;
     shop.lead_from("m2")?;
     shop.sql(ADD_GRACE)?;
+    let moment = super::restores::moment(&shop)?;
+    cluster.fleetctl(&format!("start shop-pg-at@{moment}"))?;
+    wait_for_output(
+        cluster,
+        "exec shop-pg-at psql app -c 'TABLE people'",
+        "Grace",
+    )?;
+    let list = cluster.fleetctl("exec shop-pg-archive archive list")?;
+    let reverted = list.lines().last().and_then(|it| it.split(' ').next());
+    let delete = format!("archive delete {}", reverted.context("no backup")?);
+    cluster.fleetctl(&format!("exec shop-pg-archive {delete}"))?;
     cluster.fleetctl("exec shop-pg-archive archive backup")?;
     shop.wait_for_people("Ada,Grace", 15)
+}
+
+/// The member that has missed the last commits must not lead, and the one that has upgraded is lost.
+fn an_upgrade_is_reverted_after_failures() -> Result<()> {
+    let cluster = &with_two_versions("db-revert")?;
+    let shop = Application::convert(cluster, "shop", "fleetctl convert . --postgres-ha")?;
+    declare(&shop, "15")?;
+    shop.apply_and_fill()?;
+    let (primary, outdated) = (shop.lead_from("m2")?, cluster.machine("m3")?);
+    cluster.fleetctl("move shop-pg-archive m1")?;
+    outdated.kill()?;
+    cluster.wait_for_members(2)?;
+    shop.sql(ADD_GRACE)?;
+    declare(&shop, "17")?;
+    shop.apply()?;
+    outdated.boot()?;
+    shop.lead_from("m3")?;
+    primary.kill()?;
+    wait_for_output(
+        cluster,
+        "exec --machine m3 shop-pg revert-upgrade --yes",
+        "15",
+    )?;
+    shop.wait_for_people("Ada,Grace", 15)?;
+    shop.sql(ADD_GRACE).map(drop)
 }
 
 fn a_machine_without_the_version_gets_no_database() -> Result<()> {
@@ -130,7 +175,7 @@ fn one_server_becomes_three() -> Result<()> {
     run_story("db-kind-s", 3, Backing::EmbeddedStore, |cluster| {
         let shop = Application::deploy(cluster, "shop", "--postgres")?;
         cluster.fleetctl("stop shop-worker")?;
-        shop.exec("pg_dump --format=custom >shop.dump")?;
+        shop.exec("dump >shop.dump")?;
         cluster.fleetctl("stop shop-db")?;
         Application::convert(cluster, "shop", "fleetctl convert . --postgres-ha")?;
         let refusal = stderr_of(&shop.try_apply()?);
@@ -150,6 +195,7 @@ mod long {
     crate::support::tests! {
         one_server_is_upgraded_and_goes_back,
         three_servers_are_upgraded_and_go_back,
+        an_upgrade_is_reverted_after_failures,
         a_machine_without_the_version_gets_no_database,
         one_server_of_1_6_changes_over_and_loses_its_rights,
         three_servers_of_1_6_change_over,

@@ -14,12 +14,24 @@ const HOSTED: &str =
     CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
     CREATE EVENT TRIGGER note_drop ON sql_drop EXECUTE FUNCTION note()";
 
+/// Valid objects that the settings of `pg_restore` or `ANALYZE` break.
+pub(super) const FRAGILE: &str = "CREATE EXTENSION unaccent; CREATE TABLE notes AS SELECT 'é' AS line;
+    CREATE FUNCTION plain(text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN unaccent(\\$1); END';
+    CREATE INDEX fragile ON notes (plain(line)); CREATE POLICY everyone ON notes USING (true);
+    ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+    CREATE MATERIALIZED VIEW summary AS SELECT count(*) FROM notes";
+
+/// Objects that fail if the superuser creates them.
+const SUSPICIOUS: &str = "CREATE FUNCTION humble() RETURNS int LANGUAGE plpgsql IMMUTABLE
+        AS 'BEGIN ASSERT session_user <> ''postgres''; RETURN 1; END';
+    CREATE TABLE trap (n int GENERATED ALWAYS AS (humble()) STORED); INSERT INTO trap DEFAULT VALUES";
+
 pub(super) fn import_hosted_dump(shop: &Application<'_>) -> Result<()> {
     let locale = "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'sv'";
     shop.admin("app", &format!("CREATE DATABASE hosted {locale}"))?;
     shop.admin("hosted", HOSTED)?;
-    shop.admin("hosted", "GRANT SELECT ON people TO app")?;
-    shop.exec("pg_dump --format=custom hosted >hosted.dump")?;
+    shop.admin("hosted", FRAGILE)?;
+    shop.exec("dump hosted >hosted.dump")?;
     shop.admin("app", "DROP DATABASE hosted")?;
     shop.admin("app", "DROP ROLE provider")?;
 
@@ -35,13 +47,13 @@ pub(super) fn import_hosted_dump(shop: &Application<'_>) -> Result<()> {
     ensure_contains(&report, &["note_drop", "\"provider\" does not exist"])?;
     shop.wait_for_people("Grace", 15)?;
     let kept = "SELECT has_table_privilege('analyst', 'people', 'SELECT'), 'z' < 'ä', \
-        to_regclass('pg_stat_statements')";
-    ensure!(shop.sql(kept)? == "t|t|pg_stat_statements");
+        to_regclass('pg_stat_statements'), (TABLE summary)";
+    ensure!(shop.sql(kept)? == "t|t|pg_stat_statements|1");
     shop.sql("ALTER TABLE people ADD age int").map(drop)
 }
 
 /// Returns a second that has ended, and that no later commit has.
-fn moment(shop: &Application<'_>) -> Result<String> {
+pub(super) fn moment(shop: &Application<'_>) -> Result<String> {
     let format = r#"'YYYY-MM-DD\"T\"HH24MISS\"Z\"'"#;
     let time = format!("to_char(clock_timestamp() AT TIME ZONE 'UTC', {format})");
     shop.sql(&format!("SELECT {time} FROM pg_sleep(1)"))
@@ -52,7 +64,17 @@ fn a_restore_changes_nothing_else_silently() -> Result<()> {
         let shop = Application::deploy(cluster, "shop", "--postgres-ha")?;
         shop.lead_from("m1")?;
         import_hosted_dump(&shop)?;
-        shop.sql("CREATE UNLOGGED TABLE cache AS SELECT 1")?;
+        shop.sql("CREATE UNLOGGED TABLE cache AS SELECT 1; CREATE TABLE unwanted ()")?;
+        shop.sql(SUSPICIOUS)?;
+        shop.admin(
+            "app",
+            "CREATE SCHEMA reports; GRANT ALL ON SCHEMA reports TO app",
+        )?;
+        shop.admin("app", "CREATE TABLE reports.others AS SELECT 1")?;
+        shop.sql(
+            "CREATE TABLE reports.own (id serial PRIMARY KEY, file oid DEFAULT lo_create(0))",
+        )?;
+        shop.sql("INSERT INTO reports.own DEFAULT VALUES; REVOKE ALL ON reports.own FROM app")?;
         shop.admin("app", "CREATE ROLE leaver LOGIN SUPERUSER")?;
         shop.admin("app", "ALTER DATABASE app SET work_mem = '7MB'")?;
         let copy = format!("shop-pg-at@{}", moment(&shop)?);
@@ -63,13 +85,16 @@ fn a_restore_changes_nothing_else_silently() -> Result<()> {
             -c 'SELECT pg_sleep(1000)'";
         let m1 = cluster.machine("m1")?;
         m1.read(["systemd-run", "--unit=reader", "sh", "-c", reader])?;
-        let report = cluster.fleetctl("exec shop-pg-at promote app")?;
-        ensure_contains(&report, &["leaver stays dropped", "public.cache"])?;
+        let report = cluster.fleetctl("exec shop-pg-at promote app --without unwanted")?;
+        ensure_contains(
+            &report,
+            &["leaver stays dropped", "public.cache", "unwanted"],
+        )?;
         wait_for_text(&["terminating connection"], || m1.journal("reader"))?;
         shop.wait_for_people("Grace", 15)?;
         let kept = "SELECT has_table_privilege('analyst', 'people', 'SELECT'), 'z' < 'ä', \
-            current_setting('work_mem'), to_regrole('leaver')";
-        ensure!(shop.sql(kept)? == "t|t|7MB|");
+            current_setting('work_mem'), (TABLE summary), to_regrole('leaver')";
+        ensure!(shop.sql(kept)? == "t|t|7MB|1|");
         Ok(())
     })
 }

@@ -21,7 +21,7 @@ const LARGE_WRITE: &str = "DROP TABLE IF EXISTS bulk; \
 /// Takes a machine or its server away, and brings it back.
 type Fault = fn(&Database<'_>, &Machine) -> Result<()>;
 
-const FAULTS: [(&str, Fault); 6] = [
+const FAULTS: [(&str, Fault); 7] = [
     ("power cut", |database, victim| {
         without_power(database, victim, || Ok(()))
     }),
@@ -31,13 +31,8 @@ const FAULTS: [(&str, Fault); 6] = [
         victim.heal()
     }),
     ("hanging postmaster", hang_postmaster),
-    ("hanging member", |database, victim| {
-        victim.read(["systemctl", "kill", "--signal=STOP", "pg"])?;
-        wait_for_order(database.cluster)?;
-        victim
-            .read(["systemctl", "kill", "--signal=CONT", "pg"])
-            .map(drop)
-    }),
+    ("hanging member", |_, victim| hang(victim, "all")),
+    ("hanging Patroni", |_, victim| hang(victim, "main")),
     ("wiped data", wipe),
     (
         "wiped data while the archive is away",
@@ -55,6 +50,16 @@ const FAULTS: [(&str, Fault); 6] = [
 
 fn random(end: usize) -> usize {
     usize::from(RandomState::new().hash_one(()).to_le_bytes()[0]) % end
+}
+
+/// Stops processes of a member, and waits until it has started again without help.
+pub(super) fn hang(victim: &Machine, processes: &str) -> Result<()> {
+    let before = victim.main_pid("pg")?;
+    victim.read(["systemctl", "kill", "-sSTOP", "--kill-who", processes, "pg"])?;
+    wait_for("another Patroni", TIMEOUT, || {
+        ensure!(victim.main_pid("pg")? != before);
+        Ok(())
+    })
 }
 
 /// The sessions continue, but no new one begins.

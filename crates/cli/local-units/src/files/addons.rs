@@ -38,6 +38,7 @@ const ADDONS: [(&str, Addon); 2] = [
             commands: &[
                 ("admin", "admin"),
                 ("archive", "archive.py"),
+                ("dump", "admin"),
                 ("import", "import_dump.py"),
                 ("patroni", "launcher.py"),
                 ("patronictl", "launcher.py"),

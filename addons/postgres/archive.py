@@ -148,7 +148,9 @@ def back_up_and_note(is_forced: bool) -> None:
         try:
             problem = back_up(is_forced)
         except Exception as error:
-            FAILURE.write_text(f"the backup or its restore test has failed: {error}")
+            FAILURE.write_text(
+                f"the backup or its restore test has failed: {error}", errors="replace"
+            )
             raise
         FAILURE.unlink(missing_ok=True)
     if problem:

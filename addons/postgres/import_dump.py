@@ -16,7 +16,7 @@ import psycopg2
 
 from decide import Failure, dump
 from loading import WITHOUT, Dump, Login, acting_as, add_without, as_member, as_superuser
-from postgres import Connection, column, main, production, query, say, version_of
+from postgres import HERE, Connection, column, main, production, query, run, say, version_of
 from replacement import begin, incoming, standbys, swap
 
 # The owner of the present database; for a new one, the role of the same name, or else the superuser.
@@ -100,13 +100,15 @@ def load(source: Dump, primary: Connection, name: str, unwanted: list[str]) -> N
     [owner], new = column(primary, OWNER, name, name), incoming(name)
     script, parts = source.database(), dump.sort(source.entries, unwanted)
     dumped_name, locale = dump.creation(script)
+    former = dump.owners(source.entries) - {owner, "pg_database_owner"}
+    edit = dump.passing_rights(former, owner)
     create(primary, new, owner, portable_locale(primary, locale))
     with as_member(primary, new, [owner]) as member:
         login = acting_as(member, owner)
         source.load(parts.schemas, login, *OPTIONS)
         load_extensions(source, parts, login, new)
         source.load(parts.required, login, *OPTIONS)
-        messages = source.load(parts.optional, login, *OPTIONS, is_required=False)
+        messages = source.load(parts.optional, login, *OPTIONS, is_required=False, edit=edit)
         keep_properties(primary, name, new)
         properties = dump.properties(script, dumped_name, new)
         messages += source.execute(login, is_required=False, input=properties)
@@ -114,8 +116,8 @@ def load(source: Dump, primary: Connection, name: str, unwanted: list[str]) -> N
         say(line)
     for entry in parts.unwanted:
         say(f"Left out, as you have asked: {dump.title(entry)}")
-    if others := dump.owners(source.entries) - {owner, "pg_database_owner"}:
-        say(f"The objects of {', '.join(sorted(others))} now belong to {owner}")
+    if former:
+        say(f"The objects and rights of {', '.join(sorted(former))} now belong to {owner}")
 
 
 def import_dump(name: str, unwanted: list[str]) -> None:
@@ -132,6 +134,9 @@ def import_dump(name: str, unwanted: list[str]) -> None:
             query(primary, "DROP DATABASE IF EXISTS {} WITH (FORCE)", names=[incoming(name)])
             raise Failure(f"{error}; {name} is unchanged; {WITHOUT}") from error
         swap(primary, [name])
+    if "DATABASE_URL" in os.environ:
+        # The dump may lack the declared extensions.
+        run(HERE / "prepare-application")
 
 
 parser = argparse.ArgumentParser("import", description=__doc__)

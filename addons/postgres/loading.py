@@ -23,8 +23,11 @@ WITHOUT = "--without TEXT leaves out objects"
 # Edits of the settings with which pg_restore begins. Earlier servers refuse one of version 17, and a
 # materialized view may read a table with forced row security.
 SETTINGS = "/^SET transaction_timeout = 0;$/d; /^SET row_security = off;$/d;"
-# The functions of an application may rely on the usual path. For the superuser, that is not safe.
-USUAL_PATH = "/^SELECT pg_catalog.set_config(.search_path/s/.*/SET search_path = public;/;"
+# The functions of an application may rely on its path. For the superuser, that is not safe.
+USUAL_PATH = (
+    "/^SELECT pg_catalog.set_config(.search_path/s/.*/SELECT set_config('search_path', "
+    "'public,' || string_agg(extnamespace::regnamespace::text, ','), false) FROM pg_extension;/;"
+)
 # The variables of a program of PostgreSQL.
 Login = dict[str, str]
 
@@ -63,8 +66,13 @@ class Dump:
         own = "\n".join(self.database_entries())
         return run(self.programs / "pg_restore", *options, self.path, input=own)
 
-    def load(self, part: list[str], login: Login, *options: str, is_required: bool = True) -> str:
-        """Returns psql's messages. Unless the part is required, it continues after an error."""
+    def load(
+        self, part: list[str], login: Login, *options: str, is_required: bool = True, edit: str = ""
+    ) -> str:
+        """Returns psql's messages. Unless the part is required, it continues after an error.
+
+        `edit` is a program for sed.
+        """
         if not part:
             return ""
         edits = SETTINGS + (USUAL_PATH if login["PGUSER"] == LOADER else "")
@@ -74,7 +82,9 @@ class Dump:
             with (
                 subprocess.Popen([*line, *options, self.path], stdout=subprocess.PIPE) as source,
                 subprocess.Popen(
-                    ["sed", "-e", f"1,30{{{edits}}}"], stdin=source.stdout, stdout=subprocess.PIPE
+                    ["sed", "-e", f"1,30{{{edits}}};{edit}"],
+                    stdin=source.stdout,
+                    stdout=subprocess.PIPE,
                 ) as script,
             ):
                 if source.stdout:
@@ -90,7 +100,12 @@ class Dump:
         line = [self.programs / "psql", "--no-psqlrc", "--quiet", "--output=/dev/null", *mode]
         environment = os.environ | login | {"LC_ALL": "C.UTF-8"}
         ended = subprocess.run(  # type: ignore[call-overload]
-            line, env=environment, stderr=subprocess.PIPE, errors="replace", check=False, **source
+            line,
+            env=environment,
+            stderr=subprocess.PIPE,
+            errors="surrogateescape",
+            check=False,
+            **source,
         )
         if ended.returncode:
             raise Failure(ended.stderr.split(" CONNECTION '")[0][:MAX_MESSAGE])

@@ -51,7 +51,7 @@ def say(text: str) -> None:
 def run(*line: str | Path, **options: Any) -> str:
     """Returns the output of a program."""
     ended = subprocess.run(
-        line, capture_output=True, text=True, errors="replace", check=False, **options
+        line, capture_output=True, text=True, errors="surrogateescape", check=False, **options
     )
     if ended.returncode:
         raise Failure(f"{Path(line[0]).name}: {ended.stderr or ended.stdout}")

@@ -32,6 +32,7 @@ RENAME = "ALTER DATABASE {} RENAME TO {}"
 ROLES = "SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'"
 MEMBERSHIPS = """SELECT pg_get_userbyid(member), pg_get_userbyid(roleid) FROM pg_auth_members
     WHERE member >= 16384"""
+OWN_EXTENSIONS = "SELECT extname FROM pg_extension WHERE pg_get_userbyid(extowner) = %s"
 UNLOGGED = """SELECT oid::regclass::text FROM pg_class
     WHERE relpersistence = 'u' AND relkind IN ('r', 'S') ORDER BY 1"""
 
@@ -92,6 +93,7 @@ def send(copy: Connection, primary: Connection, name: str, version: int, texts: 
     )
     with closing(connect(COPY, name)) as database:
         unlogged = column(database, UNLOGGED)
+        extensions = column(database, OWN_EXTENSIONS, owner)
     with NamedTemporaryFile(dir=COPY) as file:
         RENAMED.write_text(name)
         query(copy, RENAME, names=[name, new])
@@ -109,11 +111,11 @@ def send(copy: Connection, primary: Connection, name: str, version: int, texts: 
                 Loader.APPLICATION: acting_as(writer, owner),
                 Loader.WRITER: writer,
             }
-            for loader, part in dump.steps(wanted, owner):
+            for loader, part in dump.steps(wanted, owner, extensions):
                 source.load(part, logins[loader])
             messages = "".join(
                 source.load(part, logins[loader], is_required=False)
-                for loader, part in dump.steps(views, owner)
+                for loader, part in dump.steps(views, owner, [])
             )
     for line in dump.omissions(messages):
         say(line)

@@ -102,13 +102,28 @@ def replay(directory: Path, backup: Document, *target: str) -> Server:
         # PostgreSQL takes any failure below 126 for the end of the archive. Only 1 means that.
         fetch = " ".join([*PGBACKREST, options[0], options[2], "archive-get %f %p"])
         settings.write(f"restore_command = '{fetch} || exit $(($? == 1 ? 1 : 126))'\n")
+    log.unlink(missing_ok=True)
+    return launch(directory, f"cannot replay the WAL after backup {backup['label']}")
+
+
+def reset_unlogged(server: Server, directory: Path) -> Server:
+    """A replay can leave an unlogged sequence unreadable. The recovery from a crash makes it anew."""
+    with closing(connect(directory)) as copy:
+        query(copy, "CHECKPOINT")
+    server.send_signal(signal.SIGQUIT)
+    server.wait()
+    return launch(directory, "cannot restart the copy")
+
+
+def launch(directory: Path, failure: str) -> Server:
+    data, log = directory / "data", directory / "log"
     program = programs(version_in(data)) / "postgres"
     line = [str(it) for it in (program, "-D", data, "-k", directory, "-p", os.environ["PGPORT"])]
     environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
-    server = subprocess.Popen(line, stdout=log.open("w"), stderr=subprocess.STDOUT, env=environment)
+    server = subprocess.Popen(line, stdout=log.open("a"), stderr=subprocess.STDOUT, env=environment)
     while server.poll() is None:
         if state_of(data) == "ready":
             return server
         time.sleep(0.2)
     causes = re.findall(r"(?:ERROR|FATAL|PANIC|last completed).*", log.read_text(errors="replace"))
-    raise Failure(f"cannot replay the WAL after backup {backup['label']}: {'; '.join(causes[-3:])}")
+    raise Failure(f"{failure}: {'; '.join(causes[-3:])}")

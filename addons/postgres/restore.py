@@ -16,7 +16,7 @@ from decide import Document, Failure, backups
 from decide.configuration import OWN
 from member import PRIMARY_HOST, UNIT, get, notify_ready
 from postgres import main, production, say
-from recovery import archive_until_now, start_copy
+from recovery import archive_until_now, reset_unlogged, start_copy
 
 
 def choose(text: str) -> tuple[Document, datetime | None]:
@@ -48,7 +48,7 @@ def restore() -> None:
         # for promote.py
         (backrest.RUNTIME / "lost").touch()
     say(f"Restoring backup {backup['label']} of {backup['stanza']}")
-    server = start_copy(backrest.RUNTIME, backup, until)
+    server = reset_unlogged(start_copy(backrest.RUNTIME, backup, until), backrest.RUNTIME)
     notify_ready()
     sys.exit(server.wait())
 

@@ -112,6 +112,10 @@ def shared_parameters(settings: Document) -> Document:
 def check_parameters(settings: Document, programs: Path) -> None:
     """Patroni would leave out a misspelt parameter or an invalid value, and start all the same."""
     parameters = shared_parameters(settings) | settings["postgresql"]["parameters"]
+    libraries = str(parameters.get("shared_preload_libraries", "")).replace(" ", "").split(",")
+    for name in libraries if "dynamic_library_path" not in parameters else []:
+        if re.fullmatch(r"[\w-]+", name) and not (programs.parent / f"lib/{name}.so").exists():
+            raise Failure(f"patroni.yml: the library {name} is not installed")
     with NamedTemporaryFile("w", dir=RUNTIME) as file:
         for name, value in parameters.items():
             print(name, "= '" + str(value).replace("'", "''") + "'", file=file, flush=True)
@@ -128,7 +132,13 @@ def complete(settings: Document, fleet: dict[str, str]) -> Document:
     """Returns the configuration of this member, without its version."""
     complete_store(settings, fleet)
     settings["postgresql"].setdefault("pre_promote", f"{PROGRAMS}/require-standby {DATA}")
+    # For watch.py, which may have another version of the credential.
+    logins = {
+        role: {"password": os.environ[f"PATRONI_{role.upper()}_PASSWORD"]}
+        for role in ("superuser", "replication")
+    }
     server = {
+        "authentication": logins,
         "listen": f"{listen_addresses()}:{os.environ['PGPORT']}",
         "data_dir": str(DATA),
         "pgpass": f"{RUNTIME}/pgpass",

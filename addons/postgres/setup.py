@@ -17,6 +17,14 @@ from decide.versions import to_upgrade
 from member import PREFIX, PRIMARY, PRIMARY_HOST, UNIT, ask, get, members
 from postgres import DECLARED, column, main, production, query, run, say, version_of
 
+# Patroni's defaults for the limits that no standby may have below those of its primary.
+LIMITS = {
+    "max_connections": 100,
+    "max_locks_per_transaction": 64,
+    "max_prepared_transactions": 0,
+    "max_wal_senders": 10,
+    "max_worker_processes": 8,
+}
 # A standby needs a second one if it restarts before it has replayed the primary's.
 MAX_RESTARTS = 10
 # A member that is down for longer gets the settings when it returns.
@@ -81,9 +89,23 @@ def statuses() -> list[tuple[Document, Document]]:
         time.sleep(1)
 
 
+def has_higher_limit(member: Document) -> bool:
+    """A standby keeps a limit until the primary has lowered it, and Patroni may forget that restart."""
+    wanted = LIMITS | get("/config", PRIMARY_HOST).get("postgresql", {}).get("parameters", {})
+    with closing(production(standby=member["host"])) as server:
+        found = query(
+            server, "SELECT name, setting FROM pg_settings WHERE name = ANY(%s)", [*LIMITS]
+        )
+    return any(int(value) > int(wanted[name]) for name, value in found)
+
+
 def next_to_restart() -> Document | None:
-    """A standby keeps a limit such as max_connections until the primary has lowered it."""
-    return next((member for member, status in statuses() if status.get("pending_restart")), None)
+    for member, status in statuses():
+        # A standby that cannot replay its WAL may refuse connections.
+        with suppress(psycopg2.OperationalError):
+            if status.get("pending_restart") or has_higher_limit(member):
+                return member
+    return None
 
 
 def restart_for_settings() -> None:

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import psutil
+import psycopg2
 import yaml
 
 import directories
@@ -48,6 +49,7 @@ from member import (
     get,
     members,
 )
+from passwords import set_passwords
 from postgres import run, say, state_of
 from store import Store
 
@@ -247,7 +249,7 @@ def repeat(task: Callable[[], None], pause: float) -> None:
             if ADDRESS.exists():
                 task()
             reported = None
-        except (Failure, OSError) as error:
+        except (Failure, OSError, psycopg2.Error) as error:
             if str(error) != reported:
                 say(f"{task.__name__}: {error}")
             reported = str(error)
@@ -266,6 +268,7 @@ def watch() -> None:
         (fail_with_bad_settings, 1),
         (follow_address, 2),
         (repair_double_start, 2),
+        (set_passwords, 5),
         (follow_version, 5),
         (follow_database, 5),
         (end_abandoned_upgrade, 5),

@@ -1,3 +1,4 @@
+import subprocess
 import unittest
 
 from decide import dump
@@ -53,7 +54,7 @@ class Dump(unittest.TestCase):
         self.assertEqual(dump.sort(rows, []).required, rows)
 
     def test_the_superuser_restores_no_object_of_the_application(self) -> None:
-        steps = dump.steps(dump.entries(HOSTED), "u1")
+        steps = dump.steps(dump.entries(HOSTED), "u1", ["citext"])
         self.assertEqual(
             [(who.name[0], numbers(part)) for who, part in steps],
             [
@@ -61,6 +62,20 @@ class Dump(unittest.TestCase):
                 *[("A", [32, 40, 41, 42]), ("S", [43, 91])],
             ],
         )
+
+    def test_rights_pass_to_the_new_owner(self) -> None:
+        program = dump.passing_rights({"u1", "my-role"}, "app")
+        for line in [
+            "CREATE POLICY p ON public.u1 TO reader, OLD USING (true);",
+            "ALTER DEFAULT PRIVILEGES FOR ROLE OLD GRANT SELECT ON TABLES TO u12;",
+            "REVOKE ALL ON TABLE public.log FROM OLD;",
+            "COMMENT ON TABLE public.log IS 'from u1, u1 ';",
+        ]:
+            for old in ["u1", '"my-role"']:
+                result = subprocess.check_output(
+                    ["sed", program], input=line.replace("OLD", old), text=True
+                )
+                self.assertEqual(result, line.replace("OLD", '"app"'))
 
     def test_the_locale_and_the_properties_of_the_database(self) -> None:
         name, locale = dump.creation(CREATION)

@@ -26,6 +26,7 @@ LOCALE_OPTIONS = (
     *("LOCALE_PROVIDER", "ICU_LOCALE", "ICU_RULES", "BUILTIN_LOCALE"),
 )
 SYSTEM_LOCALES = ("LOCALE", "LC_COLLATE", "LC_CTYPE")
+WITHOUT_ICU = ("SQL_ASCII", "EUC_JIS_2004", "LATIN10", "MULE_INTERNAL", "WIN874")
 MAX_EXAMPLES = 10
 
 
@@ -89,9 +90,12 @@ class Loader(Enum):
     WRITER = auto()
 
 
-def steps(listed: list[str], application: str) -> list[tuple[Loader, list[str]]]:
+def steps(
+    listed: list[str], application: str, extensions: list[str]
+) -> list[tuple[Loader, list[str]]]:
     """Returns the entries of a restore in order. The code of an application never runs as the superuser.
 
+    A dump does not say which `extensions` are the application's.
     The application may need its rights in a schema, but other rights could keep the rows out.
     """
 
@@ -99,6 +103,8 @@ def steps(listed: list[str], application: str) -> list[tuple[Loader, list[str]]]
         text = title(entry)
         if text.startswith("TABLE DATA "):
             return Loader.WRITER
+        if text.startswith("EXTENSION ") and text.split()[2] in extensions:
+            return Loader.APPLICATION
         is_own = text.endswith(f" {application}") and not text.startswith(WITHOUT_CODE)
         return Loader.APPLICATION if is_own else Loader.SUPERUSER
 
@@ -112,6 +118,16 @@ def steps(listed: list[str], application: str) -> list[tuple[Loader, list[str]]]
 def owners(listed: list[str]) -> set[str]:
     kinds = ("SCHEMA ", "TABLE ", "VIEW ", "FUNCTION ", "SEQUENCE ", "TYPE ")
     return {title(it).split(" ")[-1] for it in listed if title(it).startswith(kinds)} - {""}
+
+
+def passing_rights(former: set[str], owner: str) -> str:
+    """Returns a program for sed that gives the rights and policies of former owners to the new one."""
+    names = "\\|".join(sorted(name for name in former if re.fullmatch(r"[\w-]+", name)))
+    if not names or not re.fullmatch(r"[\w-]+", owner):
+        return ""
+    statements = r"/^\(GRANT\|REVOKE\|ALTER DEFAULT PRIVILEGES\|CREATE POLICY\) /"
+    role = rf'\( TO\| FROM\| ROLE\|,\) "\?\({names}\)"\?\([ ;,]\)'
+    return rf'{statements}s/{role}/\1 "{owner}"\3/g'
 
 
 def creation(script: str) -> tuple[str, dict[str, str]]:
@@ -130,7 +146,8 @@ def properties(script: str, name: str, new_name: str) -> str:
     """Returns the statements with the settings and the rights of the database, for another name."""
     start = r"(?:ALTER|ALTER ROLE .* IN|COMMENT ON|(?:GRANT|REVOKE) .* ON) DATABASE"
     found = re.findall(rf"^({start}) {re.escape(name)} (.*;)$", script, re.MULTILINE)
-    return "".join(f"{verb} {new_name} {rest}\n" for verb, rest in found)
+    encoding = "".join(re.findall(r"^SET client_encoding = .*\n", script, re.MULTILINE)[:1])
+    return encoding + "".join(f"{verb} {new_name} {rest}\n" for verb, rest in found)
 
 
 def without_system_locale(options: dict[str, str]) -> dict[str, str]:
@@ -138,7 +155,7 @@ def without_system_locale(options: dict[str, str]) -> dict[str, str]:
     language = (options.get("LC_COLLATE") or options["LOCALE"]).split(".")[0].replace("_", "-")
     rest = {name: value for name, value in options.items() if name not in SYSTEM_LOCALES}
     plain = {"LOCALE": "C.UTF-8" if options.get("ENCODING") == "UTF8" else "C"}
-    if language in ("C", "POSIX"):
+    if language in ("C", "POSIX") or options.get("ENCODING") in WITHOUT_ICU:
         return rest | plain
     return {"LOCALE_PROVIDER": "icu", "ICU_LOCALE": language} | rest | plain
 
@@ -146,7 +163,9 @@ def without_system_locale(options: dict[str, str]) -> dict[str, str]:
 def omissions(messages: str) -> list[str]:
     """Turns what "psql --echo-errors" has printed into a report, with the statements of each cause."""
     causes: dict[str, list[str]] = {}
-    for kind, text in re.findall(r"\b(ERROR|WARNING|STATEMENT):  (.*)", messages):
+    for kind, text in re.findall(
+        r"\b(ERROR|WARNING(?=:  no.* privileges)|STATEMENT):  (.*)", messages
+    ):
         if kind != "STATEMENT":
             statements = causes.setdefault(text, [])
         elif causes:

@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::{Method, Request, header};
 use axum::response::{IntoResponse, Response};
 use etcd_client::{Channel, Client};
@@ -97,10 +98,14 @@ impl Gateway {
     async fn route(&self, request: Request<Body>) -> Result<Response, Error> {
         let store = self.store.clone().ok_or(Error::ExternalEtcd)?;
         match (request.method(), request.uri().path()) {
-            (&Method::GET, "/version") => Ok(response::json(
-                &json!({"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION}),
-            )),
-            (&Method::POST, "/v3/cluster/member/list") => members::list(store, request).await,
+            (&Method::GET, "/version") => {
+                skip_body(request).await?;
+                let version = json!({"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION});
+                Ok(response::json(&version))
+            }
+            (&Method::POST, "/v3/cluster/member/list") => {
+                members::list(store, skip_body(request).await?).await
+            }
             (&Method::POST, "/v3/auth/authenticate") => self.authenticate(request).await,
             (&Method::POST, _) => {
                 let token = request.headers().get(header::AUTHORIZATION);
@@ -152,6 +157,13 @@ impl Gateway {
         login.count_bytes(answer.len());
         Ok(response::with_body(answer.into()))
     }
+}
+
+/// Returns the head of a request. An unread body would close the connection, just as the client sends
+/// its next request.
+async fn skip_body(request: Request<Body>) -> Result<Parts, Error> {
+    let (head, body) = request.into_parts();
+    read(body, MAX_ANONYMOUS_BYTES).await.map(|_| head)
 }
 
 /// Reads a body of up to `max` bytes. Each frame is copied and dropped: a frame of one byte keeps a

@@ -49,7 +49,10 @@ fn settings_of_three_servers_take_effect_by_apply() -> Result<()> {
         set("max_conections: 200")?;
         ensure_failed_with(&shop.try_apply()?, "max_conections")?;
         set("shared_preload_libraries: missing")?;
-        ensure_failed_with(&shop.try_apply()?, "rolled back")?;
+        ensure_failed_with(&shop.try_apply()?, "library missing is not installed")?;
+        // only the start of PostgreSQL shows this mistake
+        set("shared_buffers: 7TB")?;
+        ensure_failed_with(&shop.try_apply()?, "restoring the previous version")?;
         // a standby refuses a lower limit than the primary has
         for limit in ["200", "50"] {
             set(&format!("max_connections: {limit}"))?;
@@ -62,6 +65,23 @@ fn settings_of_three_servers_take_effect_by_apply() -> Result<()> {
             }
         }
         shop.wait_for_people("Ada", 15)
+    })
+}
+
+fn passwords_change_by_apply_and_undo() -> Result<()> {
+    run_story("db-password-s", 3, Backing::EmbeddedStore, |cluster| {
+        let shop = Application::deploy(cluster, "shop", "--postgres-ha")?;
+        let credential = shop.file("credentials/shop-pg.env");
+        for role in ["SUPERUSER", "REPLICATION"] {
+            let name = format!("{role}_PASSWORD=");
+            edit(cluster, &credential, &name, &format!("{name}new"))?;
+        }
+        shop.apply()?;
+        shop.lead_from("m1")?;
+        cluster.fleetctl("undo --set shop")?;
+        shop.lead_from("m2")?;
+        shop.admin("app", "INSERT INTO people (name) VALUES ('Grace')")?;
+        shop.wait_for_people("Ada,Grace", 15)
     })
 }
 
@@ -91,6 +111,7 @@ mod long {
     crate::support::tests! {
         a_standby_and_the_archive_may_be_down_during_a_release,
         settings_of_three_servers_take_effect_by_apply,
+        passwords_change_by_apply_and_undo,
         a_full_volume_grows_by_apply,
     }
 }

@@ -98,7 +98,8 @@ fn an_upgrade_is_reverted_after_failures() -> Result<()> {
     cluster.fleetctl("move shop-pg-archive m1")?;
     outdated.kill()?;
     cluster.wait_for_members(2)?;
-    shop.sql(ADD_GRACE)?;
+    let add = || wait_for_text(&[], || shop.sql(ADD_GRACE)).map(drop);
+    add()?;
     declare(&shop, "17")?;
     shop.apply()?;
     outdated.boot()?;
@@ -110,7 +111,7 @@ fn an_upgrade_is_reverted_after_failures() -> Result<()> {
         "15",
     )?;
     shop.wait_for_people("Ada,Grace", 15)?;
-    shop.sql(ADD_GRACE).map(drop)
+    add()
 }
 
 fn a_machine_without_the_version_gets_no_database() -> Result<()> {
@@ -151,7 +152,13 @@ fn one_server_of_1_6_changes_over_and_loses_its_rights() -> Result<()> {
     run_story("db-earlier-s", 3, Backing::EmbeddedStore, |cluster| {
         let shop = change_over(cluster, "--postgres")?;
         shop.sql("CREATE ROLE kept; CREATE TYPE mood AS ENUM ('ok'); CREATE EXTENSION citext")?;
+        shop.sql(
+            "CREATE POLICY own ON people TO app USING (true); GRANT kept TO app;
+            ALTER TABLE people ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+            ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO kept; CREATE PUBLICATION news FOR TABLE people",
+        )?;
         shop.exec("reduce-rights")?;
+        shop.sql("DROP EXTENSION citext; DROP PUBLICATION news; CREATE TABLE later (); SET ROLE kept; TABLE later")?;
         shop.ensure_refused("CREATE ROLE other")?;
         cluster.fleetctl("restart shop-db")?;
         shop.sql("ALTER TABLE people ADD age int; ALTER TYPE mood ADD VALUE 'good'")?;

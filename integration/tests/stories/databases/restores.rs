@@ -31,9 +31,17 @@ pub(super) fn import_hosted_dump(shop: &Application<'_>) -> Result<()> {
     shop.admin("app", &format!("CREATE DATABASE hosted {locale}"))?;
     shop.admin("hosted", HOSTED)?;
     shop.admin("hosted", FRAGILE)?;
+    shop.admin(
+        "hosted",
+        "ALTER TABLE notes OWNER TO provider; ALTER POLICY everyone ON notes TO provider",
+    )?;
+    shop.admin(
+        "hosted",
+        "CREATE ROLE monitor; GRANT SELECT ON people TO monitor",
+    )?;
     shop.exec("dump hosted >hosted.dump")?;
     shop.admin("app", "DROP DATABASE hosted")?;
-    shop.admin("app", "DROP ROLE provider")?;
+    shop.admin("app", "DROP ROLE provider, monitor")?;
 
     shell(
         shop.cluster,
@@ -44,7 +52,7 @@ pub(super) fn import_hosted_dump(shop: &Application<'_>) -> Result<()> {
     shop.wait_for_people("Ada", 15)?;
 
     let report = shop.exec("import app <hosted.dump")?;
-    ensure_contains(&report, &["note_drop", "\"provider\" does not exist"])?;
+    ensure_contains(&report, &["note_drop", "\"monitor\" does not exist"])?;
     shop.wait_for_people("Grace", 15)?;
     let kept = "SELECT has_table_privilege('analyst', 'people', 'SELECT'), 'z' < 'ä', \
         to_regclass('pg_stat_statements'), (TABLE summary)";
@@ -64,7 +72,7 @@ fn a_restore_changes_nothing_else_silently() -> Result<()> {
         let shop = Application::deploy(cluster, "shop", "--postgres-ha")?;
         shop.lead_from("m1")?;
         import_hosted_dump(&shop)?;
-        shop.sql("CREATE UNLOGGED TABLE cache AS SELECT 1; CREATE TABLE unwanted ()")?;
+        shop.sql("CREATE UNLOGGED TABLE cache (id serial); CREATE TABLE unwanted ()")?;
         shop.sql(SUSPICIOUS)?;
         shop.admin(
             "app",
@@ -95,7 +103,8 @@ fn a_restore_changes_nothing_else_silently() -> Result<()> {
         let kept = "SELECT has_table_privilege('analyst', 'people', 'SELECT'), 'z' < 'ä', \
             current_setting('work_mem'), (TABLE summary), to_regrole('leaver')";
         ensure!(shop.sql(kept)? == "t|t|7MB|1|");
-        Ok(())
+        shop.sql("INSERT INTO cache DEFAULT VALUES; DROP EXTENSION unaccent")
+            .map(drop)
     })
 }
 

@@ -48,12 +48,18 @@ pub(crate) fn compare(
 
 /// The requested units that stay as they are, and that systemd has skipped for an unmet condition.
 /// They are candidates for another start. A global job is left out, because another start would
-/// repeat it on the other machines.
+/// repeat it on the other machines. So is a unit with `UpdateRetry=no` that is not ready somewhere.
 pub(crate) fn skipped_units(
     cluster: &Cluster,
     request: &Request,
     content: &Content,
 ) -> Vec<UnitName> {
+    let retries = |unit: &Unit| {
+        let stored = cluster.files.get(&unit.hash);
+        stored.is_none_or(|stored| UpdatePolicy::retries(&unit.name, &stored.file))
+    };
+    let is_settled =
+        |state: &UnitState| matches!(state.activity(), Activity::Running | Activity::Skipped);
     let is_skipped = |unit: &&Unit| {
         let is_global_job = unit
             .requirements
@@ -61,6 +67,7 @@ pub(crate) fn skipped_units(
             .any(|requirements| requirements.global && requirements.is_job);
         unit.desired == DesiredState::Launched
             && !is_global_job
+            && (retries(unit) || states(cluster, unit).all(is_settled))
             && states(cluster, unit).any(|state| state.activity() == Activity::Skipped)
     };
     let unchanged = content.units.iter().filter(|unit| {

@@ -15,9 +15,11 @@ fn release(shop: &Application<'_>, version: &str) -> Result<()> {
 }
 
 fn a_standby_and_the_archive_may_be_down_during_a_release() -> Result<()> {
-    run_story("db-release-s", 3, Backing::EmbeddedStore, |cluster| {
+    run_story("db-release-s", 4, Backing::EmbeddedStore, |cluster| {
+        // apply starts a unit again that a machine has skipped
+        cluster.machine("m4")?.read(["rm", "/usr/bin/patroni"])?;
         let shop = Application::deploy(cluster, "shop", "--postgres-ha")?;
-        shop.lead_from("m1")?;
+        cluster.fleetctl("move shop-db m1")?;
         cluster.fleetctl("move shop-pg-archive m3")?;
         cluster.fleetctl("move shop-worker m1")?;
         let m3 = cluster.machine("m3")?;
@@ -31,7 +33,7 @@ fn a_standby_and_the_archive_may_be_down_during_a_release() -> Result<()> {
         wait_for_output(cluster, "why shop-pg", "unhealthy")?;
         release(&shop, "with a standby that hangs")?;
         m3.kill()?;
-        cluster.wait_for_members(2)?;
+        cluster.wait_for_members(3)?;
         release(&shop, "without the machine of the archive")
     })
 }

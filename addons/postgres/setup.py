@@ -39,8 +39,9 @@ def wait_until(condition: Callable[[], object], what: str, seconds: float) -> No
         time.sleep(1)
 
 
-def with_role(role: str) -> list[Document]:
-    return [it for it in members(PRIMARY_HOST).values() if it["role"] == role]
+def leader() -> str:
+    [name] = [name for name, member in members(PRIMARY_HOST).items() if member["role"] == "leader"]
+    return name
 
 
 def has_standby() -> bool:
@@ -60,8 +61,7 @@ def execute(*line: str) -> None:
 
 
 def upgrade(version: int) -> None:
-    [leader] = with_role("leader")
-    program = "--machine", leader["name"], UNIT, f"/opt/fleet/{UNIT}/@postgres/upgrade.py"
+    program = "--machine", leader(), UNIT, f"/opt/fleet/{UNIT}/@postgres/upgrade.py"
     execute(*program, "check", str(version))
     execute(f"{UNIT}-archive", "archive", "backup")
     execute(*program, "run", str(version))
@@ -133,7 +133,7 @@ def refuse_empty_successor() -> None:
             query(primary, "CREATE ROLE {} LOGIN", names=[user])
         raise Failure(
             f"the data is still in the volume {former}; load its dump with "
-            f'"fleetctl exec --machine {with_role("leader")[0]["name"]} {UNIT} import {database}", '
+            f'"fleetctl exec --machine {leader()} {UNIT} import {database}", '
             "or remove the volume, and apply again"
         )
 

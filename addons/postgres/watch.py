@@ -200,9 +200,9 @@ def end_hanging_patroni() -> None:
 
 def fail_with_bad_settings() -> None:
     """Patroni repeats a failed start for ever. A crash of the unit makes "fleetctl apply" roll back."""
-    configuration = CONFIGURATION.read_text()
     if not TAG.exists() or get("/patroni").get("state") != "start failed":
         return
+    configuration = CONFIGURATION.read_text()
     FAILED_STARTS[configuration] += 1
     if FAILED_STARTS[configuration] == MAX_FAILED_STARTS:
         say("PostgreSQL does not start; killing the member")
@@ -223,10 +223,12 @@ def follow_version() -> None:
 
 def follow_database() -> None:
     """Patroni ends if it has the wrong database, but waits for ever if it has none."""
+    if position(get("/patroni")) != NO_DATABASE:
+        return
     stored = get("/config")
-    state, is_empty = stored.get(OWN, {}), position(get("/patroni")) == NO_DATABASE
+    state = stored.get(OWN, {})
     steps = renames(directories.databases(), state, state.get("database"))
-    if steps and is_empty and not stored.get("pause"):
+    if steps and not stored.get("pause"):
         say("The upgrade was reverted; restarting the member")
         kill_member("TERM")
 

@@ -54,10 +54,6 @@ pub(crate) fn skipped_units(
     request: &Request,
     content: &Content,
 ) -> Vec<UnitName> {
-    let retries = |unit: &Unit| {
-        let stored = cluster.files.get(&unit.hash);
-        stored.is_none_or(|stored| UpdatePolicy::retries(&unit.name, &stored.file))
-    };
     let is_settled =
         |state: &UnitState| matches!(state.activity(), Activity::Running | Activity::Skipped);
     let is_skipped = |unit: &&Unit| {
@@ -67,7 +63,7 @@ pub(crate) fn skipped_units(
             .any(|requirements| requirements.global && requirements.is_job);
         unit.desired == DesiredState::Launched
             && !is_global_job
-            && (retries(unit) || states(cluster, unit).all(is_settled))
+            && (retries(cluster, unit) || states(cluster, unit).all(is_settled))
             && states(cluster, unit).any(|state| state.activity() == Activity::Skipped)
     };
     let unchanged = content.units.iter().filter(|unit| {
@@ -88,6 +84,12 @@ pub fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
     let is_pending = !has_target && !unit.is_global(has_target);
     unit.desired == DesiredState::Launched
         && (is_pending || states(cluster, unit).any(UnitState::is_down))
+}
+
+/// `UpdateRetry=` of a unit's present version.
+fn retries(cluster: &Cluster, unit: &Unit) -> bool {
+    let stored = cluster.files.get(&unit.hash);
+    stored.is_none_or(|stored| UpdatePolicy::retries(&unit.name, &stored.file))
 }
 
 fn states<'a>(cluster: &'a Cluster, unit: &Unit) -> impl Iterator<Item = &'a UnitState> {
@@ -286,9 +288,7 @@ impl Comparison<'_> {
         let requested = self.request.units.get(&unit.name);
         let has_requested_state = requested.is_some_and(|requested| requested.state.is_some());
         let joins_set = !planned.outside && unit.set.as_ref() != Some(&self.request.set);
-        let file = self.file(unit.hash);
-        let retries = file.is_none_or(|file| UpdatePolicy::retries(&unit.name, file));
-        if has_requested_state && retries && is_down(self.cluster, unit) {
+        if has_requested_state && retries(self.cluster, unit) && is_down(self.cluster, unit) {
             Action::Retry
         } else if joins_set {
             Action::Adopt

@@ -45,9 +45,9 @@ pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -
         .collect()
 }
 
-/// Whether a deployment gives a unit more space, and neither it nor a job could change its data. A
+/// Whether a deployment changes only a unit's `VolumeSize=`, and no job that could change its data. A
 /// full volume has no room for the snapshot of a backup, which must not hold up the remedy.
-fn only_enlarges(cluster: &Cluster, content: &Content, files: &Files, unit: &UnitName) -> bool {
+fn only_resizes(cluster: &Cluster, content: &Content, files: &Files, unit: &UnitName) -> bool {
     let versions = || {
         let old = &cluster.files.get(&cluster.units.get(unit)?.hash)?.file;
         Some((old, files.get(&content.unit(unit.as_str())?.hash)?))
@@ -74,7 +74,7 @@ pub(crate) fn steps(
     due: &[UnitBackup],
 ) -> Vec<DataStep> {
     let required = |backup: UnitBackup| {
-        if only_enlarges(cluster, content, files, &backup.unit) {
+        if only_resizes(cluster, content, files, &backup.unit) {
             DataTask::AttemptBackup(backup)
         } else {
             DataTask::BackUp(backup)

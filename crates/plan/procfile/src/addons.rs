@@ -95,8 +95,11 @@ impl Converter<'_> {
         let lines = || text.lines().filter(|it| !it.trim_start().starts_with('#'));
         let is_used = |word: &&str| lines().any(|line| line.contains(word));
         let mut names = Vec::new();
-        for (name, _, package) in EXTENSIONS.iter().filter(|it| it.1.iter().any(is_used)) {
-            names.push(*name);
+        for (name, words, package) in EXTENSIONS {
+            if !words.iter().any(is_used) {
+                continue;
+            }
+            names.push(name);
             if let Some(package) = package {
                 let message = format!(
                     "the project uses the extension {name}; each server needs the package \

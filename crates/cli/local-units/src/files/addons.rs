@@ -30,11 +30,10 @@ const ADDONS: [(&str, Addon); 2] = [
                 "decide/election.py", "decide/health.py", "decide/versions.py", "defaults.yml",
                 "directories.py", "fetch-wal", "files.py", "import_dump.py", "launcher.py",
                 "loading.py", "member.py", "passwords.py", "postgres.py", "prepare-application",
-                "primary.py",
-                "promote.py", "push-wal", "recovery.py", "reduce-rights", "replacement.py",
-                "require-standby", "restore.py", "settings.py", "setup.py", "single-server",
-                "start.py", "store.py", "take-over", "upgrade-data", "upgrade.py", "versions.sh",
-                "watch.py"
+                "primary.py", "promote.py", "push-wal", "recovery.py", "reduce-rights",
+                "replacement.py", "require-standby", "restore.py", "settings.py", "setup.py",
+                "single-server", "start.py", "store.py", "take-over", "upgrade-data", "upgrade.py",
+                "versions.sh", "watch.py"
             ],
             commands: &[
                 ("admin", "admin"),
@@ -65,7 +64,8 @@ const ADDONS: [(&str, Addon); 2] = [
 /// The programs that a path in `Files=` stands for.
 pub(super) fn named(path: &str) -> Option<&'static Addon> {
     let all: &'static [(&str, Addon)] = &ADDONS;
-    all.iter().find(|(name, _)| *name == path).map(|it| &it.1)
+    all.iter()
+        .find_map(|(name, addon)| (*name == path).then_some(addon))
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
             let root = Path::new("../../../addons").join(&name[1..]);
             let found = ignore::Walk::new(&root).flatten();
             let found = found.map(ignore::DirEntry::into_path);
-            let shipped = BTreeSet::from_iter(addon.files.iter().map(|it| root.join(it.0)));
+            let shipped = BTreeSet::from_iter(addon.files.iter().map(|(path, _)| root.join(path)));
             assert_eq!(shipped, found.filter(|it| it.is_file()).collect());
             for (_, file) in addon.commands {
                 assert!(shipped.contains(&root.join(file)), "{file}");

@@ -117,7 +117,10 @@ impl DirectoryFiles {
     async fn pin_postgres(&mut self, client: &Client, directory: &Path, names: &[UnitName]) {
         let files = Vec::from_iter(names.iter().map(|name| (name, &self.units[name].file)));
         let chosen = postgres_version::choose(client, directory, &files).await;
-        let units = self.units.iter_mut().filter(|it| names.contains(it.0));
+        let units = self
+            .units
+            .iter_mut()
+            .filter(|(name, _)| names.contains(name));
         for (_, unit) in units {
             match &chosen {
                 Ok(pin) => unit.postgres = pin.filter(|pin| Pin::of(&unit.file) != Some(*pin)),

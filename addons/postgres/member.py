@@ -4,10 +4,14 @@ import base64
 import json
 import os
 import socket
+import sys
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 from decide import Document
+
+if "MEMBERS" not in os.environ:
+    sys.exit('this command is only for --postgres-ha; see the guide "Maintain PostgreSQL"')
 
 NAME = socket.gethostname().split(".")[0]
 MEMBERS, PRIMARY = os.environ["MEMBERS"], os.environ["PRIMARY"]

@@ -98,7 +98,7 @@ fn install() -> Result<()> {
     let (mut lab, fleet) = (Lab::unique("guide-install")?, fleet()?.disabled());
     lab.boot_with(3, |machine| machine.install(&fleet))?;
     guide::follow_in(&lab, "guides/install.md#Without SSH")?;
-    guide::follow_in(&lab, "guides/install.md#Give people access")
+    guide::follow_in(&lab, "guides/users.md")
 }
 
 /// A cluster of one machine stands for fleet 1.0, whose API it has.

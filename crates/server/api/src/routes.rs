@@ -350,7 +350,7 @@ fn v2() -> Vec<Route> {
         POST "/cluster/alarms/relay" Admin => cluster::alarms::relay as relay_alarm;
         /// the users and their roles
         GET "/cluster/users" Admin => cluster::users::list as list_users;
-        /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`; `namespaces` [limits](../guides/namespaces.md#limited-users) the user
+        /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`; `namespaces` [limits](../guides/users.md#limit-a-user-to-a-namespace) the user
         PUT "/cluster/users/{name}" Admin => cluster::users::put as put_user;
         /// removes a user and revokes the certificate
         DELETE "/cluster/users/{name}" Admin => cluster::users::delete as remove_user;

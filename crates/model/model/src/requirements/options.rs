@@ -237,7 +237,7 @@ options! {
         /// the namespace of the unit
         NAMESPACE "Namespace": Namespace, V1_3, [Restarts, AllMachines, Literal, Generated];
     }
-    "../guides/deploy.md#credentials" {
+    "../guides/variables.md#pass-a-secret-as-a-file" {
         /// the version of a credential that the unit gets
         CREDENTIAL_VERSION "CredentialVersion": CredentialVersion, V1_0, [Restarts, Generated];
     }

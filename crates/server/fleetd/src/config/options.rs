@@ -246,4 +246,4 @@ pub(super) fn is_local_url(url: &str) -> bool {
 
 /// What to do about [`STORE_LISTEN`].
 pub(super) const STORE_LISTEN_REMEDY: &str = "the option was removed, because the port had no \
-     authentication: see \"Upgrade\" in docs/guides/install.md for the way to a cluster with TLS";
+     authentication: see docs/guides/upgrade.md for the way to a cluster with TLS";

@@ -51,11 +51,32 @@ fn drain() -> Result<()> {
     guide::follow(&cluster, "guides/maintenance.md")
 }
 
-fn getting_started() -> Result<()> {
-    let cluster = boot("guide-start")?;
-    guide::follow(&cluster, "getting-started.md#Deploy services")?;
-    guide::follow(&cluster, "getting-started.md#Update a service")?;
-    guide::follow(&cluster, "getting-started.md#Clean up")
+fn deploy() -> Result<()> {
+    let cluster = boot("guide-deploy")?;
+    prepare_https(&cluster)?;
+    guide::follow(&cluster, "../README.md#Deploy the site")?;
+    cluster.write_unit("site/index.html", "Goodbye\n")?;
+    cluster.fleetctl("apply site")?;
+    cluster.fleetctl("undo web@")?;
+    guide::run(cluster.machine("m1")?, "curl https://example.com", "Hello")?;
+    // the tutorial does this
+    cluster.fleetctl("destroy --set site")?;
+    guide::follow(&cluster, "guides/deploy.md")
+}
+
+/// The guides that continue with the tutorial's application.
+fn accounts() -> Result<()> {
+    let cluster = boot_for_tutorial("guide-accounts")?;
+    guide::follow(&cluster, "tutorial.md#Deploy the application")?;
+    for page in [
+        "reference/commands.md#Run a command in a unit",
+        "guides/variables.md",
+        "guides/logs.md",
+        "guides/namespaces.md",
+    ] {
+        guide::follow(&cluster, page)?;
+    }
+    Ok(())
 }
 
 fn volumes() -> Result<()> {
@@ -123,7 +144,13 @@ fn backup() -> Result<()> {
 }
 
 fn connect_services() -> Result<()> {
+    // the README's site without its domain, because the example `balancer` needs the front's port
+    const SITE: &str = "[Service]\nExecStart=/usr/bin/python3 -m http.server ${PORT_HTTP}\n\
+        DynamicUser=yes\n[X-Fleet]\nInstances=3\nPort=http:auto\n\
+        HealthCheck=http://localhost:${PORT_HTTP}/\n";
     let cluster = boot("guide-connect")?;
+    cluster.write_unit("site/web@.service", SITE)?;
+    cluster.fleetctl("apply site")?;
     copy_examples(&cluster)?;
     guide::follow(&cluster, "guides/connect-services.md")
 }
@@ -214,9 +241,9 @@ fn machine_loss() -> Result<()> {
     follow(&cluster, "machine-loss", &sections)
 }
 
-#[test]
-fn tutorial() -> Result<()> {
-    let cluster = boot("tutorial")?;
+/// Boots a cluster with the front, and copies the tutorial's project.
+fn boot_for_tutorial(name: &str) -> Result<Cluster> {
+    let cluster = boot(name)?;
     copy_unit_files(&cluster, "examples/django")?;
     cluster.machine("m1")?.read([
         "cp",
@@ -225,6 +252,12 @@ fn tutorial() -> Result<()> {
         "/root/units/accounts",
     ])?;
     prepare_https(&cluster)?;
+    Ok(cluster)
+}
+
+#[test]
+fn tutorial() -> Result<()> {
+    let cluster = boot_for_tutorial("tutorial")?;
     let follow = |section| guide::follow(&cluster, &format!("tutorial.md#{section}"));
     // If the database began on m2, it would not move, and the power cut would come within the second
     // in which a failover may lose the new account.
@@ -242,25 +275,29 @@ fn tutorial() -> Result<()> {
     rest.into_iter().try_for_each(follow)
 }
 
+/// The demo's application: on every machine, at a floating address, and a second time for staging.
 fn shop() -> Result<()> {
     let cluster = boot("guide-shop")?;
     copy_unit_files(&cluster, "shop")?;
-    let variables = "password=it's a $ecret\n";
-    cluster.write_unit("prod.env", variables)?;
-    for page in [
-        "deploy.md#Deploy an application",
-        "../reference/commands.md#Run a command in a unit",
-        "deploy.md#Update it",
-        "deploy.md#When an update fails",
-        "deploy.md#Undo a deployment",
-        "deploy.md#Try a version on one instance",
-        "deploy.md#Serve at a floating address",
-        "namespaces.md",
-        "deploy.md#Remove units",
-    ] {
-        guide::follow(&cluster, &format!("guides/{page}"))?;
-    }
-    Ok(())
+    cluster.write_unit("prod.env", "password=it's a $ecret\n")?;
+    let run = |command: &str, shown| guide::run(cluster.machine("m1")?, command, shown);
+    let serves = |address: &str| {
+        let request = format!("curl --max-time 5 {address}");
+        wait_for_text(&["Anchor: 120"], || run(&request, ""))
+    };
+    run("fleetctl check --var-file prod.env shop", "")?;
+    run("fleetctl apply --var-file prod.env shop", "")?;
+    serves("10.99.0.11")?;
+    let query = "fleetctl exec web@1 psql -Atc 'TABLE products'";
+    run(query, "Anchor|120\n...")?;
+    run("echo address=10.99.0.50/24 >> prod.env", "")?;
+    run("fleetctl apply --var-file prod.env shop", "")?;
+    serves("10.99.0.50")?;
+    let staging = "--namespace staging --var address=10.99.0.51/24 --var password=only-for-staging";
+    run(&format!("fleetctl apply {staging} shop"), "")?;
+    serves("10.99.0.51")?;
+    let destroy = "fleetctl destroy --set shop --allow data-left-behind,lost-credential";
+    run(destroy, "").map(drop)
 }
 
 mod long {
@@ -287,7 +324,8 @@ mod long {
 
     crate::support::tests! {
         drain,
-        getting_started,
+        deploy,
+        accounts,
         volumes,
         replication,
         install,

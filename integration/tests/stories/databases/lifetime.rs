@@ -15,7 +15,7 @@ fn declare(shop: &Application<'_>, version: &str) -> Result<()> {
 
 /// Deploys version 15, upgrades it as the guide does, and writes to the new version.
 fn upgrade<'a>(cluster: &'a Cluster, option: &str) -> Result<Application<'a>> {
-    let shop = Application::convert(cluster, "shop", &format!("fleetctl convert . {option}"))?;
+    let shop = Application::convert(cluster, "accounts", &format!("fleetctl convert . {option}"))?;
     declare(&shop, "15")?;
     shop.apply_and_fill()?;
 
@@ -27,7 +27,7 @@ fn upgrade<'a>(cluster: &'a Cluster, option: &str) -> Result<Application<'a>> {
     shop.sql("DROP TABLE obstacle")?;
     shop.sql(super::restores::FRAGILE)?;
 
-    shell(cluster, "m1", "cd /root/units; ln -s shop/deploy")?;
+    shell(cluster, "m1", "cd /root/units; ln -s accounts/deploy")?;
     guide::follow(
         cluster,
         "guides/postgres-maintenance.md#Upgrade to a new major version",
@@ -45,7 +45,7 @@ fn with_two_versions(name: &str) -> Result<Cluster> {
 fn one_server_is_upgraded_and_goes_back() -> Result<()> {
     let cluster = &with_two_versions("db-upgrade")?;
     let shop = upgrade(cluster, "--postgres")?;
-    cluster.fleetctl("undo --set shop --with-data")?;
+    cluster.fleetctl("undo --set accounts --with-data")?;
     declare(&shop, "15")?;
     shop.apply()?;
     shop.wait_for_people("Ada", 15)
@@ -56,10 +56,10 @@ fn three_servers_are_upgraded_and_go_back() -> Result<()> {
     let shop = upgrade(cluster, "--postgres-ha")?;
     shop.lead_from("m2")?;
     shop.lead_from("m3")?;
-    cluster.fleetctl("exec shop-pg-archive archive backup")?;
+    cluster.fleetctl("exec accounts-pg-archive archive backup")?;
     shop.wait_for_people("Ada,Grace", 17)?;
 
-    let revert = "exec --machine m1 shop-pg revert-upgrade --yes";
+    let revert = "exec --machine m1 accounts-pg revert-upgrade --yes";
     let settings = shop.file("patroni.yml");
     edit(cluster, &settings, "archive_timeout", "transaction_timeout")?;
     shop.apply()?;
@@ -74,17 +74,17 @@ fn three_servers_are_upgraded_and_go_back() -> Result<()> {
     shop.lead_from("m2")?;
     shop.sql(ADD_GRACE)?;
     let moment = super::restores::moment(&shop)?;
-    cluster.fleetctl(&format!("start shop-pg-at@{moment}"))?;
+    cluster.fleetctl(&format!("start accounts-pg-at@{moment}"))?;
     wait_for_output(
         cluster,
-        "exec shop-pg-at psql app -c 'TABLE people'",
+        "exec accounts-pg-at psql app -c 'TABLE people'",
         "Grace",
     )?;
-    let list = cluster.fleetctl("exec shop-pg-archive archive list")?;
+    let list = cluster.fleetctl("exec accounts-pg-archive archive list")?;
     let reverted = list.lines().last().and_then(|it| it.split(' ').next());
     let delete = format!("archive delete {}", reverted.context("no backup")?);
-    cluster.fleetctl(&format!("exec shop-pg-archive {delete}"))?;
-    cluster.fleetctl("exec shop-pg-archive archive backup")?;
+    cluster.fleetctl(&format!("exec accounts-pg-archive {delete}"))?;
+    cluster.fleetctl("exec accounts-pg-archive archive backup")?;
     shop.wait_for_people("Ada,Grace", 15)
 }
 

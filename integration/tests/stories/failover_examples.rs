@@ -1,4 +1,4 @@
-//! The examples of `docs/guides/failover.md`, all in one cluster.
+//! The examples of `docs/guides/floating-address.md`, all in one cluster.
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use integration::{Backing, Cluster, Lab};
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{SLEEP, cluster, copy_unit_files, fleet, guide};
+use crate::support::{SLEEP, cluster, copy_shared_storage, copy_unit_files, fleet, guide};
 
 /// Boots a cluster that is strict, like that of the README.
 fn boot(name: &str) -> Result<Cluster> {
@@ -82,12 +82,9 @@ fn accounts() -> Result<()> {
 fn volumes() -> Result<()> {
     let cluster = boot("guide-volumes")?;
     follow(&cluster, "volumes", &["Let the data follow"])?;
-    let sections = [
-        "Back up, verify and restore",
-        "Delete backups",
-        "Keep backups outside of the cluster",
-    ];
-    follow(&cluster, "volume-backups", &sections)?;
+    for command in ["backup", "verify", "restore --yes", "remove-backups --yes --all"] {
+        cluster.fleetctl(&format!("volume {command} db"))?;
+    }
     cluster.machine("m2")?.kill()?;
     follow(&cluster, "volumes", &["When the machine is lost"])
 }
@@ -134,13 +131,35 @@ fn migrate_from_fleet() -> Result<()> {
 fn backup() -> Result<()> {
     let sections = [
         "Export and import units",
-        "Back up all records",
+        "Back up the records",
         "Encrypt backups",
-        "Restore all records",
     ];
     let cluster = boot("guide-backup")?;
     start_on(&cluster, "m2", "api.service", "")?;
-    follow(&cluster, "backup", &sections)
+    follow(&cluster, "backup", &sections)?;
+    follow(&cluster, "restore", &["Restore the records"])
+}
+
+/// The tutorial's application is restored on its cluster, and then on a new one.
+fn restore() -> Result<()> {
+    let old = boot_for_tutorial("guide-lost")?;
+    guide::follow(&old, "tutorial.md#Deploy the application")?;
+    follow(&old, "backup", &["Back up volumes"])?;
+    follow(&old, "restore", &["Restore a volume"])?;
+    let sections = ["Delete backups", "Keep backups outside of the cluster"];
+    follow(&old, "backup", &sections)?;
+    let save = "cp -r backup.key accounts /mnt/shared";
+    guide::run(old.machine("m1")?, save, "")?;
+    old.lab.machines().iter().try_for_each(|it| it.kill())?;
+
+    let new = boot("guide-restored")?;
+    copy_shared_storage(&old, &new)?;
+    drop(old);
+    prepare_https(&new)?;
+    let run = |command, shown| guide::run(new.machine("m1")?, command, shown);
+    run("cp -r /mnt/shared/{backup.key,accounts} .", "")?;
+    follow(&new, "restore", &["After the loss of all machines"])?;
+    run("curl https://example.com", "Hello. Accounts: 1").map(drop)
 }
 
 fn connect_services() -> Result<()> {
@@ -175,9 +194,9 @@ fn etcd() -> Result<()> {
 fn failover() -> Result<()> {
     let cluster = boot("guide-failover")?;
     copy_examples(&cluster)?;
-    follow(&cluster, "failover", &["Replicated Redis"])?;
+    follow(&cluster, "floating-address", &["Replicated Redis"])?;
     cluster.machine("m2")?.kill()?;
-    follow(&cluster, "failover", &["When the primary is lost"])
+    follow(&cluster, "floating-address", &["When the primary is lost"])
 }
 
 /// Debian's `fence_dummy` stands for the agent of real hardware.
@@ -191,14 +210,14 @@ fn fencing() -> Result<()> {
     start_on(&cluster, "m2", "db.service", fenced)?;
     cluster.machine("m2")?.kill()?;
     wait_for_output(&cluster, "why db", "is lost and may still be running")?;
-    follow(&cluster, "failover", &["Switch lost machines off"])?;
+    follow(&cluster, "machine-loss", &["End the wait of fenced units"])?;
     wait_for_output(&cluster, "list-units", "running")?;
     cluster.machine("m2")?.boot()?;
     for machine in ["m1", "m3"] {
         cluster.wait_for_votes()?;
         cluster.machine(machine)?.read(["sh", "-ec", AGENT])?;
     }
-    follow(&cluster, "failover", &["With a fence agent"])
+    follow(&cluster, "failures", &["Set up a fence agent"])
 }
 
 fn https() -> Result<()> {
@@ -231,7 +250,7 @@ fn machine_loss() -> Result<()> {
     follow(&cluster, "monitoring", &["Health of fleetd"])?;
     start_on(&cluster, "m1", "api.service", "")?;
     cluster.machine("m1")?.kill()?;
-    follow(&cluster, "machine-loss", &["What happens"])?;
+    follow(&cluster, "machine-loss", &["See what has happened"])?;
     cluster.machine("m3")?.kill()?;
     let ready = "curl -s --unix-socket /run/fleet.sock http://fleet/readyz";
     wait_for_text(&["does not answer"], || {
@@ -314,7 +333,7 @@ mod long {
     }
 
     pages! {
-        checks: "guides/checks.md",
+        checks: "guides/failures.md#Check that units would fail over",
         files: "guides/files.md",
         health: "guides/health-checks.md",
         jobs: "guides/jobs.md",
@@ -331,6 +350,7 @@ mod long {
         install,
         migrate_from_fleet,
         backup,
+        restore,
         connect_services,
         containers_and_compose,
         etcd,

@@ -1,10 +1,10 @@
-//! Follows `backup.md` and `volume-backups.md` in `docs/guides` after all machines were lost.
+//! The two ways of `docs/guides/restore.md` after all machines were lost.
 
 use anyhow::{Result, ensure};
 use integration::Backing;
 
 use crate::eventually::wait_for_text;
-use crate::support::{self, copy_shared_storage, guide, stderr_of};
+use crate::support::{self, copy_shared_storage, stderr_of};
 
 fn the_shop_returns_on_new_machines() -> Result<()> {
     let old = support::cluster("shop-old", 1, Backing::EmbeddedStore)?;
@@ -58,10 +58,9 @@ fn the_shop_returns_from_its_target_and_key_alone() -> Result<()> {
     let old = boot("key-old")?;
     old.fleetctl("apply --var-file prod.env shop")?;
     old.fleetctl("exec db psql -h localhost -c \"INSERT INTO products VALUES ('Bell', 7)\"")?;
-    guide::follow(
-        &old,
-        "guides/volume-backups.md#Keep backups outside of the cluster",
-    )?;
+    old.machine("m1")?.read(["mkdir", "/mnt/shared/backups"])?;
+    old.fleetctl("volume target /mnt/shared/backups --save-key backup.key")?;
+    old.fleetctl("volume backup db")?;
     let key = old.machine("m1")?.read_file("/root/units/backup.key")?;
     old.lab.machines().iter().try_for_each(|it| it.kill())?;
 
@@ -70,10 +69,9 @@ fn the_shop_returns_from_its_target_and_key_alone() -> Result<()> {
     drop(old);
     new.machine("m1")?
         .write_file("/root/units/backup.key", key)?;
-    guide::follow(
-        &new,
-        "guides/volume-backups.md#After the loss of all machines",
-    )?;
+    new.fleetctl("volume target /mnt/shared/backups --key-file backup.key")?;
+    new.fleetctl("volume restore --yes db")?;
+    new.fleetctl("apply --var-file prod.env shop")?;
     wait_for_text(&["Bell: 7"], || {
         new.machine("m1")?.read(["curl", "-m5", "10.99.0.50"])
     })?;

@@ -115,7 +115,7 @@ impl FirstDay {
         wait_for_text(&["3 machines that are online"], || {
             self.run("fleetctl cluster status")
         })?;
-        self.follow("guides/install.md", &["Replace a dead machine"])?;
+        self.follow("guides/machine-loss.md", &["Replace a dead machine"])?;
         self.wait_until_redundant()?;
         self.wait_for_site_at("m5")
     }

@@ -137,7 +137,7 @@ options! {
         /// for how long machines keep the data that a failover or a restore has set aside
         VOLUME_KEEP_REPLACED "VolumeKeepReplacedSec": Seconds, V1_5, [AllMachines, Resets, CheckedEarly];
     }
-    "../guides/volume-backups.md" {
+    "../guides/backup.md#back-up-volumes" {
         /// a calendar time of a backup, or `deployment`; a list
         VOLUME_BACKUP "VolumeBackup": BackupTime, V1_3, [Resets, CheckedEarly];
         /// a shell command whose output is backed up in place of the files; a failure in a pipeline counts

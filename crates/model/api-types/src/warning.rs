@@ -132,7 +132,8 @@ mod tests {
         let rows = WarningKind::ALL.iter().map(|it| {
             let is_refused = WarningKind::OF_DATA.contains(it);
             let strict = if is_refused { " refused " } else { " " };
-            format!("| `{}` | {} |{strict}|\n", it.name(), it.help())
+            let (name, help, remedy) = (it.name(), it.help(), it.remedy());
+            format!("| `{name}` | {help} | {remedy} |{strict}|\n")
         });
         testkit::scenario::check_table("reference/warnings.md", "Names", &String::from_iter(rows));
     }

@@ -74,7 +74,7 @@ options! {
     "#reservations" {
         /// memory that must be unreserved; by default the unit's limit
         MEMORY_RESERVATION "MemoryReservation": Size, V1_0, [Places];
-        /// processor time that must be unreserved; by default the unit's limit
+        /// CPU time that must be unreserved; by default the unit's limit
         CPU_RESERVATION "CPUReservation": Percentage, V1_0, [Places];
     }
     "#preferences" {
@@ -182,7 +182,7 @@ options! {
     "../guides/health-checks.md" {
         /// a URL or a command that shows whether the unit is ready
         HEALTH_CHECK "HealthCheck": Probe, V1_2, [AllMachines, Resets];
-        /// the host name that an HTTP check sends, in place of that in its URL
+        /// the host name that an HTTP check sends, in place of the host name in its URL
         HEALTH_CHECK_HOST "HealthCheckHost": HostName, V1_6, [AllMachines, Resets];
         /// the highest status with which an HTTP check passes
         HEALTH_CHECK_MAX_STATUS "HealthCheckMaxStatus": HttpStatus = "399", V1_6, [AllMachines, Resets];
@@ -210,7 +210,7 @@ options! {
         ADDRESS "Address": Address, V1_1, [Restarts, AllMachines, Places];
     }
     "../guides/connect-services.md#who-can-resolve-the-names" {
-        /// gives the unit the cluster's names; by default if it mentions them
+        /// lets the unit use the cluster DNS; by default if it mentions `fleet.internal`
         RESOLVE_NAMES "ResolveNames": Boolean, V1_2, [Restarts, CheckedEarly];
     }
     "../guides/connect-services.md#a-name-for-the-primary" {

@@ -1,6 +1,8 @@
 //! The table of the options of `[X-Fleet]`.
 
-use model::requirements::{OPTIONS, Property, UPDATE_SETTLE, WAIT_FOR_JOB, option};
+use std::collections::BTreeMap;
+
+use model::requirements::{FleetOption, OPTIONS, Property, UPDATE_SETTLE, WAIT_FOR_JOB, option};
 use model::{Release, parse_time_span};
 
 #[test]
@@ -44,23 +46,39 @@ fn a_new_option_waits_for_all_machines() {
     }
 }
 
+/// The options that most units need, in the order of the reference.
+const COMMON: [&str; 10] = [
+    "Instances",
+    "Files",
+    "Project",
+    "Port",
+    "HealthCheck",
+    "Domain",
+    "UpdateOrder",
+    "UpdateSettleSec",
+    "VolumeMode",
+    "VolumeBackup",
+];
+
 #[test]
 fn the_reference_lists_every_option() {
-    let rows = OPTIONS.iter().map(|it| {
-        let writer = if it.is(Property::Generated) {
-            "written by `fleetctl`: "
-        } else {
-            ""
-        };
+    let heading_of = |it: &FleetOption| match it.name {
+        name if COMMON.contains(&name) => "Common options",
+        name if name.starts_with("X-") => "Aliases",
+        _ if it.is(Property::Generated) => "Generated options",
+        _ => "Other options",
+    };
+    let mut options = OPTIONS.to_vec();
+    options.sort_by_key(|it| COMMON.iter().position(|name| *name == it.name));
+    let mut tables = BTreeMap::<_, String>::new();
+    for it in options {
         let (name, link, change) = (it.name, it.link, it.effect_of_change());
-        format!(
-            "| [`{name}=`]({link}) | {writer}{} | {} | {change} | {} |\n",
+        tables.entry(heading_of(it)).or_default().push_str(&format!(
+            "| [`{name}=`]({link}) | {} | {} | {change} | {} |\n",
             it.help, it.default, it.since
-        )
-    });
-    testkit::scenario::check_table(
-        "reference/unit-options.md",
-        "All options",
-        &String::from_iter(rows),
-    );
+        ));
+    }
+    for (heading, rows) in tables {
+        testkit::scenario::check_table("reference/unit-options.md", heading, &rows);
+    }
 }

@@ -82,7 +82,12 @@ fn accounts() -> Result<()> {
 fn volumes() -> Result<()> {
     let cluster = boot("guide-volumes")?;
     follow(&cluster, "volumes", &["Let the data follow"])?;
-    for command in ["backup", "verify", "restore --yes", "remove-backups --yes --all"] {
+    for command in [
+        "backup",
+        "verify",
+        "restore --yes",
+        "remove-backups --yes --all",
+    ] {
         cluster.fleetctl(&format!("volume {command} db"))?;
     }
     cluster.machine("m2")?.kill()?;

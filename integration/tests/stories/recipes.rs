@@ -53,7 +53,7 @@ fn postgres_is_upgraded_and_goes_back() -> Result<()> {
     }
     follow(&cluster, "Upgrade")?;
     wait_for_output(&cluster, QUERY, "Ada|PostgreSQL 17")?;
-    follow(&cluster, "Go back")?;
+    follow(&cluster, "Undo the upgrade")?;
     wait_for_output(&cluster, QUERY, "Ada|PostgreSQL 15").map(drop)
 }
 

@@ -354,7 +354,7 @@ fn v2() -> Vec<Route> {
         PUT "/cluster/users/{name}" Admin => cluster::users::put as put_user;
         /// removes a user and revokes the certificate
         DELETE "/cluster/users/{name}" Admin => cluster::users::delete as remove_user;
-        /// a link with which one browser [signs in](../guides/web-page.md#give-the-page-a-permanent-address): `{"validSeconds":900}`; for another user it needs the role `admin`
+        /// a link with which one browser [signs in](../guides/web-page.md#give-the-web-ui-a-permanent-address): `{"validSeconds":900}`; for another user it needs the role `admin`
         POST "/cluster/users/{name}/sign-in" Viewer Open => cluster::users::sign_in as create_sign_in_link;
         /// begins to replace the CA; a user keeps access with `{"certificateRequest":"..."}` (PEM)
         POST "/cluster/ca" Admin => cluster::ca::post as replace_ca;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | first line `# shop/web.service` | the block is written to this file, if the path has a directory |
 //! | `$ COMMAND` | must succeed, or fail if it ends with `# fails` |
+//! | `root# COMMAND` | the same; the story chooses the machine |
 //! | `n2# COMMAND` | the same on this machine; `TOKEN` is that of the latest printed `cluster join` |
 //! | `all# COMMAND` | the same on one machine after the other |
 //! | lines below a command | its whole output, in any order; without such lines, any output |
@@ -196,7 +197,7 @@ impl Step<'_> {
         // the blocks in a list are indented further
         let (prompt, command) = line.trim_start().split_once(' ')?;
         let machine = match prompt {
-            "$" => None,
+            "$" | "root#" => None,
             _ => Some(prompt.strip_prefix('n')?.strip_suffix('#')?.parse().ok()?),
         };
         let shown = String::new();

@@ -209,7 +209,7 @@ options! {
         /// an IP address that follows the unit
         ADDRESS "Address": Address, V1_1, [Restarts, AllMachines, Places];
     }
-    "../guides/connect-services.md#who-can-resolve-the-names" {
+    "../guides/connect-services.md#who-can-use-the-cluster-dns" {
         /// lets the unit use the cluster DNS; by default if it mentions `fleet.internal`
         RESOLVE_NAMES "ResolveNames": Boolean, V1_2, [Restarts, CheckedEarly];
     }

@@ -159,7 +159,7 @@ options! {
     /// 10.0.0.1 or 10.0.0.1:5353; the default port is 53. Queries for other names are refused.
     dns_listen: Vec<SocketAddr> = dns_addresses(""), V1_2, RESTART;
 
-    /// [Permanent address](../guides/web-page.md#give-the-page-a-permanent-address) of the web page
+    /// [Permanent address](../guides/web-page.md#give-the-web-ui-a-permanent-address) of the web page
     /// in a browser, for example `https://fleet.example.com`. Empty to offer the page only through
     /// `fleetctl ui`.
     web_url: Option<String> = origin(""), V1_3, RESTART;

@@ -59,6 +59,7 @@ fn deploy() -> Result<()> {
     cluster.fleetctl("apply site")?;
     cluster.fleetctl("undo web@")?;
     guide::run(cluster.machine("m1")?, "curl https://example.com", "Hello")?;
+    cluster.write_unit("site/index.html", "Hello\n")?;
     // the tutorial does this
     cluster.fleetctl("destroy --set site")?;
     guide::follow(&cluster, "guides/deploy.md")

@@ -1,5 +1,6 @@
 //! `bench cluster`: whether a machine of a large cluster costs as little as one of a small cluster.
 
+mod by_feature;
 mod rest;
 
 use std::process::Stdio;
@@ -38,9 +39,9 @@ pub(crate) struct Options {
     /// How often to start the units
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Leave out the network, the front and the alarms
+    /// Begin with a bare cluster, and add the network, the front, the names and the alarms in turn
     #[arg(long)]
-    plain: bool,
+    by_feature: bool,
     /// Leave out the two further rounds that count the work for each unit
     #[arg(long)]
     no_counts: bool,
@@ -49,12 +50,15 @@ pub(crate) struct Options {
 /// Prints a table for each number of machines.
 pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) -> Result<()> {
     for &machines in &options.machines {
-        let cluster = boot(machines)?;
         let units = machines * options.units;
+        if options.by_feature {
+            by_feature::run(|| boot(machines), units, options)?;
+            continue;
+        }
+        let cluster = boot(machines)?;
         let reference = start::with_systemctl(&cluster, units, options.rounds)?;
-        let _webhook = (!options.plain)
-            .then(|| enable_features(&cluster))
-            .transpose()?;
+        site::deploy(&cluster)?;
+        let _webhook = enable_alarms(&cluster)?;
         measure_rest(&cluster, units, options.seconds)?;
         let times = start::with_fleetctl(&cluster, units, options.rounds)?;
         println!("\n{:40}{:>10}{:>10}", "starting", "start", "apply");
@@ -67,10 +71,9 @@ pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) ->
     Ok(())
 }
 
-/// Makes the cluster of the README, with alarms. Returns the program that receives those.
-fn enable_features(cluster: &Cluster) -> Result<Script> {
+/// Returns the program that receives the alarms.
+fn enable_alarms(cluster: &Cluster) -> Result<Script> {
     let webhook = Script::start(&cluster.lab, WEBHOOK, &[], Stdio::null())?;
-    site::deploy(cluster)?;
     wait_for("the webhook", RECOVERY_TIMEOUT, || {
         let enabled =
             cluster.fleetctl("cluster alarms enable --format ntfy http://10.99.0.1:8000/");

@@ -44,6 +44,15 @@ pub(crate) fn run(cluster: &Cluster) -> Result<()> {
     compare_query_times(cluster)
 }
 
+/// Resolves a name on each machine, so that all of them follow the names from now on.
+pub(super) fn use_on_all_machines(cluster: &Cluster) -> Result<()> {
+    let query = ["await", "member.fleet.internal", "yes", "127.0.0.153:7453"];
+    for machine in cluster.lab.machines() {
+        machine.read(["python3", "-c", CLIENT].into_iter().chain(query))?;
+    }
+    Ok(())
+}
+
 /// Prints the median query time of Flotilla and of dnsmasq. Both return the addresses of the three
 /// machines, over loopback.
 fn compare_query_times(cluster: &Cluster) -> Result<()> {

@@ -8,6 +8,11 @@ const README: &str = include_str!("../../../../../README.md");
 /// Enables the network and the front, and applies the directory `site`.
 pub(super) fn deploy(cluster: &Cluster) -> Result<()> {
     enable_network_and_front(cluster)?;
+    apply(cluster)
+}
+
+/// Applies the directory `site`.
+pub(super) fn apply(cluster: &Cluster) -> Result<()> {
     cluster.write_unit("site/web@.service", &unit_file()?)?;
     cluster.write_unit("site/index.html", "Hello\n")?;
     cluster.fleetctl("apply site").map(drop)

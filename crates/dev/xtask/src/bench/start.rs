@@ -97,8 +97,14 @@ pub(super) fn with_fleetctl(
     let (mut start, mut apply) = (Vec::new(), Vec::new());
     println!("\n{units} units with fleetctl");
     for round in 0..rounds {
-        start.push(start_with_fleet(cluster, Submission::Start, round, units)?);
-        apply.push(start_with_fleet(cluster, Submission::Apply, round, units)?);
+        for (times, submission) in [
+            (&mut start, Submission::Start),
+            (&mut apply, Submission::Apply),
+        ] {
+            let (time, started) = timed(cluster, submission, round, units)?;
+            times.push(time);
+            started.remove()?;
+        }
     }
     Ok([start, apply].map(median))
 }
@@ -116,13 +122,13 @@ pub(super) fn with_systemctl(cluster: &Cluster, units: usize, rounds: usize) -> 
     Ok(median(times))
 }
 
-/// Starts all units with one command, then removes them.
-fn start_with_fleet(
+/// Starts all units with one command. Returns how long that took, and the units.
+pub(super) fn timed(
     cluster: &Cluster,
     submission: Submission,
     round: usize,
     count: usize,
-) -> Result<Duration> {
+) -> Result<(Duration, ManyUnits<'_>)> {
     let command = format!("{submission:?}").to_lowercase();
     let units = ManyUnits::write(cluster, submission, &format!("{command}{round}"), count)?;
     let (cpu_before, began) = (CpuTimes::read(cluster), Instant::now());
@@ -133,8 +139,7 @@ fn start_with_fleet(
         millis(duration),
         CpuTimes::read(cluster).since(&cpu_before)
     );
-    units.remove()?;
-    Ok(duration)
+    Ok((duration, units))
 }
 
 /// Starts an equal share of the units on each machine with systemctl, then removes them.

@@ -94,12 +94,10 @@ async fn exchange(address: SocketAddr, request: &[u8], limit: Duration) -> io::R
 
 /// Whether a connection to a local port has been waiting for seconds without being accepted.
 async fn ignores_visitors(port: u16) -> io::Result<bool> {
-    let filter = format!("sport = :{port}");
-    let listeners = command!("ss", "-Htnl", &filter).run(COMMAND_LIMIT).await?;
-    let has_queue = |line: &str| line.split_whitespace().nth(1) != Some("0");
-    if !listeners.lines().any(has_queue) {
+    if !network::has_queued_connections(port)? {
         return Ok(false);
     }
+    let filter = format!("sport = :{port}");
     let mut list = command!(
         "ss",
         "-HOtnie",
@@ -128,6 +126,21 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_is_queued_at_its_own_port_until_it_is_accepted() -> io::Result<()> {
+        let (busy, idle) = (
+            TcpListener::bind("127.0.0.1:0").await?,
+            TcpListener::bind("127.0.0.1:0").await?,
+        );
+        let is_queued =
+            |listener: &TcpListener| network::has_queued_connections(listener.local_addr()?.port());
+        let _client = std::net::TcpStream::connect(busy.local_addr()?)?;
+        assert!(is_queued(&busy)? && !is_queued(&idle)?);
+        busy.accept().await?;
+        assert!(!is_queued(&busy)?);
+        Ok(())
+    }
 
     #[tokio::test]
     async fn any_response_counts_and_an_open_port_does_not() -> io::Result<()> {

@@ -39,7 +39,7 @@ pub use connection::Connection;
 pub use files::NetworkFiles;
 pub use listeners::Listeners;
 pub use service::serve;
-pub use sockets::FIRST_EPHEMERAL_PORT;
+pub use sockets::{FIRST_EPHEMERAL_PORT, has_queued_connections};
 pub use units::{definitions, install, uninstall};
 
 /// The time limit of wg, nft and systemctl.

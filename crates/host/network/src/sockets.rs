@@ -54,6 +54,36 @@ pub(crate) fn list() -> io::Result<Vec<(Protocol, Socket)>> {
     Ok(all)
 }
 
+/// Whether a TCP port has connections that no program has accepted yet.
+///
+/// # Errors
+/// The kernel does not list its sockets.
+pub fn has_queued_connections(port: u16) -> io::Result<bool> {
+    for family in [AF_INET, AF_INET6] {
+        let mut query = Request::list(family, Protocol::Tcp, 1 << TCP_LISTEN);
+        query.id[..2].copy_from_slice(&port.to_be_bytes());
+        let queues: Vec<QueueLength> = request(SockProtocol::NetlinkSockDiag, query, NLM_F_DUMP)?;
+        if queues.iter().any(|QueueLength(length)| *length > 0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// `idiag_rqueue` of a listener, at offset 56 of `struct inet_diag_msg`.
+struct QueueLength(u32);
+
+impl NetlinkDeserializable for QueueLength {
+    type Error = io::Error;
+
+    fn deserialize(_: &NetlinkHeader, payload: &[u8]) -> io::Result<QueueLength> {
+        let bytes = payload.get(56..).and_then(<[u8]>::first_chunk);
+        Ok(QueueLength(u32::from_ne_bytes(
+            *bytes.ok_or(io::ErrorKind::InvalidData)?,
+        )))
+    }
+}
+
 /// `struct inet_diag_sockid`: the local and the remote port, both addresses in 16 bytes each, the
 /// interface and the cookie.
 pub(crate) type SocketId = [u8; 48];

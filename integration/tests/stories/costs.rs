@@ -1,4 +1,6 @@
-//! What the start of a unit costs, in counts that do not depend on the speed of the host.
+//! What units and applications cost, in counts that do not depend on the speed of the host.
+
+mod reads;
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Counter, ManyUnits, Submission};
@@ -6,6 +8,7 @@ use integration::{Backing, Cluster, Counter, ManyUnits, Submission};
 use crate::support::{SLEEP, run_story};
 
 const UNITS: usize = 90;
+const MANY_UNITS: usize = 300;
 
 #[test]
 fn units_start_in_batches_and_a_failure_among_them_is_noticed() -> Result<()> {
@@ -28,6 +31,56 @@ fn units_start_in_batches_and_a_failure_among_them_is_noticed() -> Result<()> {
         }
         start_with_ports_and_a_failure(cluster)
     })
+}
+
+/// A second mirror would add a watch event for each record. A copy of the records, or a table that is
+/// derived from nothing, would add allocations for each unit that is there already. Most of those that
+/// remain compare the files of a namespace with all others.
+#[test]
+fn features_share_one_mirror_and_their_work_follows_the_change() -> Result<()> {
+    run_story("costs-features", 1, Backing::EmbeddedStore, |cluster| {
+        deploy_with_all_features(cluster)?;
+        let counter = Counter::install(cluster)?;
+        let deploy_elsewhere = |namespace: &str| {
+            let text = format!(
+                "{SLEEP}[X-Fleet]\nPort=http:auto\nDomain=http://{namespace}.example.com\nUpdateSettleSec=0\n"
+            );
+            cluster.write_unit("small/app.service", &text)?;
+            let apply = format!("--namespace {namespace} apply small");
+            counter.per_unit(1, || cluster.fleetctl(&apply))
+        };
+        deploy_elsewhere("first")?;
+        let alone = deploy_elsewhere("second")?;
+        let many = ManyUnits::write(cluster, Submission::Apply, "applied", MANY_UNITS)?;
+        let counts = counter.per_unit(MANY_UNITS, || many.start())?;
+        ensure!(
+            counts.watch_events < 24.0 && counts.allocations < 4_000.0,
+            "{counts:?}"
+        );
+        deploy_elsewhere("third")?;
+        let beside_many = deploy_elsewhere("fourth")?;
+        let for_each_other = (beside_many.allocations - alone.allocations) / MANY_UNITS as f64;
+        ensure!(
+            for_each_other < 600.0,
+            "{alone:?}, and then {beside_many:?}"
+        );
+        Ok(())
+    })
+}
+
+/// Enables the network and the front, and starts a site with files that uses the names on each machine.
+fn deploy_with_all_features(cluster: &Cluster) -> Result<()> {
+    cluster.ensure_certificates()?;
+    cluster.fleetctl("cluster network enable --yes")?;
+    cluster.fleetctl("cluster front enable")?;
+    cluster.write_unit("site/index.html", "Hello\n")?;
+    cluster.write_unit(
+        "site/web.service",
+        "[Service]\nExecStart=/bin/busybox httpd -f -p ${PORT_HTTP} -h /opt/fleet/%N\n\
+         Environment=DATABASE=db.fleet.internal\n\
+         [X-Fleet]\nGlobal=yes\nFiles=index.html\nPort=http:auto\nDomain=http://example.com\nUpdateSettleSec=0\n",
+    )?;
+    cluster.fleetctl("apply site").map(drop)
 }
 
 /// Each port needs a drop-in. A daemon-reload for it would cost as much as the machine has units.

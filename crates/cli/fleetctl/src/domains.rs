@@ -34,7 +34,7 @@ pub(crate) async fn visit(client: &Client, set: &str) -> Visits {
 pub(crate) async fn announce(client: &Client, set: &str, before: Option<&Visits>) {
     let mut front = FrontStatus::default();
     if before.is_some()
-        && let Ok(found) = settled(client, |domain| domain.set == set).await
+        && let Ok(found) = settled(client, Some(set), |domain| domain.set == set).await
         && !found.domains.is_empty()
     {
         front = found;

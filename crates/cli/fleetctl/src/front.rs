@@ -11,14 +11,16 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the front with the selected domains, when they are served, have a problem, or the time is up.
+/// If they all belong to one set, its name spares the server the others.
 pub(crate) async fn settled(
     client: &Client,
+    set: Option<&str>,
     is_selected: impl Fn(&DomainStatus) -> bool,
 ) -> Result<FrontStatus, ClientError> {
     let started = Instant::now();
     let deadline = started + TIMEOUT;
     loop {
-        let mut front = client.front().await?;
+        let mut front = client.front_of(set).await?;
         front.domains.retain(&is_selected);
         let has_working_machine = front
             .machines

@@ -118,7 +118,7 @@ fn endpoint_faults(mut problems: Vec<Problem>) -> Vec<Problem> {
 /// After a change to the machines or their network: tries the paths between them, and warns of each fault.
 /// Returns whether there is none.
 pub(crate) async fn check_machines(client: &Client) -> bool {
-    let front = crate::front::settled(client, |_| false)
+    let front = crate::front::settled(client, None, |_| false)
         .await
         .unwrap_or_default();
     output::set_status_line("Checking the machines");

@@ -11,6 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use etcd_client::{
@@ -52,6 +53,8 @@ pub struct Etcd {
     recovered: Notify,
     metrics: Metrics,
     pub(crate) watched_records: AtomicU64,
+    /// The ranges of the open watches.
+    watched_ranges: parking_lot::Mutex<Vec<Weak<Range>>>,
     rollback_detector: RollbackDetector,
     /// The known progress of etcd's raft log, which reveals a restore even if the revision has
     /// risen.
@@ -141,6 +144,7 @@ impl Etcd {
             recovered: Notify::new(),
             metrics: Metrics::default(),
             watched_records: AtomicU64::new(0),
+            watched_ranges: Default::default(),
             rollback_detector: RollbackDetector::default(),
             known_log: KnownLog::default(),
             is_external: false,
@@ -167,6 +171,23 @@ impl Etcd {
     /// Returns how many records all watches have delivered, including their snapshots.
     pub fn watched_records(&self) -> u64 {
         self.watched_records.load(Ordering::Relaxed)
+    }
+
+    /// Returns the range of each open watch.
+    pub fn watched_ranges(&self) -> Vec<Arc<Range>> {
+        self.watched_ranges
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect()
+    }
+
+    /// Counts a range as watched for as long as the result exists.
+    pub(crate) fn note_watch(&self, range: Range) -> Arc<Range> {
+        let (range, mut ranges) = (Arc::new(range), self.watched_ranges.lock());
+        ranges.retain(|range| range.strong_count() > 0);
+        ranges.push(Arc::downgrade(&range));
+        range
     }
 
     /// Whether the servers are processes of their own, which may be restored from a backup.

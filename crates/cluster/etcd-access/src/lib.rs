@@ -58,4 +58,4 @@ pub use options::Options;
 pub use range::Range;
 pub use rollback::{MAX_ADVANCE, RollbackDetector};
 pub use txn::txn_records;
-pub use watch::{KeyChange, RangeUpdate, RangeWatch};
+pub use watch::{KeyChange, RangeUpdate, RangeWatch, WatchHandle};

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -127,6 +128,18 @@ pub struct AdmittedRequest {
     pub in_progress: OwnedSemaphorePermit,
     /// Held until the body of the request was processed.
     pub body: OwnedSemaphorePermit,
+}
+
+/// Tells the connections of clients apart. Each request has that of its connection as an extension.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConnectionId(u64);
+
+impl ConnectionId {
+    /// Returns an ID that no other connection of this process has.
+    pub fn unique() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        ConnectionId(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
 }
 
 impl ClientLimits {

@@ -99,6 +99,7 @@ pub(super) struct Connection {
     pub(super) connector: MemberConnector,
     /// Whose certificate the client has shown; `None` without a certificate.
     pub(super) owner: Option<CertificateOwner>,
+    pub(super) id: crate::ConnectionId,
     pub(super) addresses: ConnectionAddresses,
     /// The limits of a user or an anonymous client. `None` for another member.
     pub(super) client: Option<Arc<ClientLimits>>,
@@ -232,6 +233,7 @@ impl Connection {
         };
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(caller);
+        request.extensions_mut().insert(self.id);
         request.extensions_mut().insert(self.addresses);
         if let Some(client) = &self.client {
             request.extensions_mut().insert(client.clone());

@@ -88,7 +88,7 @@ pub use ca_replacement::{
 };
 pub use caller::{Caller, Denied};
 pub use client_limits::{
-    AdmittedRequest, Client, ClientLimits, Clients, LimitReached, REFUSAL_TIMEOUT,
+    AdmittedRequest, Client, ClientLimits, Clients, ConnectionId, LimitReached, REFUSAL_TIMEOUT,
 };
 pub use connection::{ConnectionAddresses, StoreServices};
 pub use connector::MemberConnector;

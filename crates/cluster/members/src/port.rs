@@ -286,6 +286,7 @@ impl Port {
             access_list: self.access_list.clone(),
             connector: self.connector.clone(),
             owner: owner.clone(),
+            id: crate::ConnectionId::unique(),
             addresses: ConnectionAddresses {
                 client: client_address,
                 local: (local_address.ip().to_canonical(), local_address.port()).into(),

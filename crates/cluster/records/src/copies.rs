@@ -9,7 +9,7 @@ use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
 use etcd_client::{KeyValue, Txn, TxnOp};
 use model::content::{Copies, CopyRecord, Digest};
 use model::files::manifests;
-use model::{MachineId, RecordChange};
+use model::{MachineId, RecordChange, SharedMap};
 use unitfile::Hash;
 
 use crate::{MAX_TXN_OPS, Membership, Registry, records};
@@ -32,7 +32,7 @@ pub struct CopyWatch {
 struct Records {
     copies: Copies,
     /// The manifest of each unit file that has one.
-    manifests: BTreeMap<Hash, Vec<Digest>>,
+    manifests: SharedMap<Hash, Vec<Digest>>,
     /// The lease of each record about a copy.
     leases: BTreeMap<(Digest, MachineId), i64>,
 }
@@ -107,19 +107,23 @@ impl CopyWatch {
         self.cluster = Some((files, machines));
     }
 
-    /// Waits for changes and applies all that have arrived. Cancel safe.
+    /// Waits for changes and applies all that have arrived. A unit file without a manifest does not
+    /// end the wait. Cancel safe.
     pub async fn changed(&mut self) {
-        let (watched, update) = match &mut self.cluster {
-            None => (Watched::Copies, self.copies.next().await),
-            Some((files, machines)) => tokio::select! {
-                update = self.copies.next() => (Watched::Copies, update),
-                update = files.next() => (Watched::Files, update),
-                update = machines.next() => (Watched::Machines, update),
-            },
-        };
-        self.apply_update(watched, update);
-        while let Some((watched, update)) = self.try_next() {
-            self.apply_update(watched, update);
+        let mut matters = false;
+        while !matters {
+            let (watched, update) = match &mut self.cluster {
+                None => (Watched::Copies, self.copies.next().await),
+                Some((files, machines)) => tokio::select! {
+                    update = self.copies.next() => (Watched::Copies, update),
+                    update = files.next() => (Watched::Files, update),
+                    update = machines.next() => (Watched::Machines, update),
+                },
+            };
+            matters = self.apply_update(watched, update);
+            while let Some((watched, update)) = self.try_next() {
+                matters |= self.apply_update(watched, update);
+            }
         }
     }
 
@@ -134,17 +138,21 @@ impl CopyWatch {
         }
     }
 
-    fn apply_update(&mut self, watched: Watched, update: RangeUpdate) {
+    /// Returns whether the update may have changed the records.
+    fn apply_update(&mut self, watched: Watched, update: RangeUpdate) -> bool {
         let known = &mut self.records;
+        let previous = known.manifests.clone();
         if update.is_complete {
             known.clear(watched);
         }
         for change in update.changes {
             known.apply(&self.registry, &change.record, change.deleted);
         }
-        if let Watched::Files = watched {
+        let has_other_manifests = !previous.is_same(&known.manifests);
+        if has_other_manifests {
             known.copies.named = known.manifests.values().flatten().copied().collect();
         }
+        has_other_manifests || update.is_complete || !matches!(watched, Watched::Files)
     }
 }
 
@@ -155,7 +163,7 @@ impl Records {
                 self.copies.records.clear();
                 self.leases.clear();
             }
-            Watched::Files => self.manifests.clear(),
+            Watched::Files => self.manifests = SharedMap::default(),
             Watched::Machines => {
                 self.copies.machines.clear();
                 self.copies.zones.clear();
@@ -175,13 +183,9 @@ impl Records {
         }
         match keyspace.change(record, deleted) {
             Some(RecordChange::File(hash, file)) => {
-                match file
-                    .map(|record| Vec::from_iter(manifests(&record.file)))
-                    .filter(|manifests| !manifests.is_empty())
-                {
-                    Some(named) => self.manifests.insert(hash, named),
-                    None => self.manifests.remove(&hash),
-                };
+                let named = file.map(|record| Vec::from_iter(manifests(&record.file)));
+                self.manifests
+                    .set(hash, named.filter(|named| !named.is_empty()));
             }
             Some(RecordChange::Machine(id, Some(machine))) if Copies::can_keep(&machine) => {
                 self.copies.zones.remove(&id);

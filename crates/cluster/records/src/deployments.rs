@@ -21,7 +21,7 @@ use model::limits::batches;
 use unitfile::Hash;
 
 use crate::records::{self, File};
-use crate::{CredentialValue, MAX_TXN_OPS, RecordKind, Registry, compare};
+use crate::{CredentialValue, MAX_TXN_OPS, Registry, compare};
 
 pub use data_steps::{DueStep, StepWatch};
 
@@ -30,21 +30,6 @@ const RECORDING: &str = "recording a deployment";
 /// Maximum size of the values in a transaction, apart from a single larger one. etcd refuses requests
 /// of more than 1.5 MiB.
 const MAX_TXN_BYTES: usize = 1 << 20;
-
-/// The records that the plans of directories and of deployments read.
-pub const DEPLOYMENT_KINDS: &[RecordKind] = &[
-    RecordKind::DeploymentParts,
-    RecordKind::Files,
-    RecordKind::Inventories,
-    RecordKind::Machines,
-    RecordKind::Metadata,
-    RecordKind::Rollouts,
-    RecordKind::Sets,
-    RecordKind::States,
-    RecordKind::Targets,
-    RecordKind::Units,
-    RecordKind::Volumes,
-];
 
 impl Registry {
     /// Records the deployment of a plan that was made for `cluster`, with the new `values` of its

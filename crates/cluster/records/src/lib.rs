@@ -79,7 +79,7 @@ pub use claims::{ClaimOutcome, OwnClaim};
 pub use commit::CommitSummary;
 pub use conditions::{CheckWatch, OwnConditions};
 pub use copies::CopyWatch;
-pub use deployments::{DEPLOYMENT_KINDS, DueStep, StepWatch};
+pub use deployments::{DueStep, StepWatch};
 pub use error::{CommitError, JoinError, MemberError};
 pub use etcd_access::{
     Backoff, Channel, Error, EtcdCause, LeaseExpired, OperationStats, Options, ServerStatus,
@@ -97,7 +97,7 @@ pub use inherited_lease::InheritedLease;
 pub use leadership::{LeaderWatch, Leadership};
 pub use membership::Membership;
 pub use metadata::MetadataChange;
-pub use mirror::Mirror;
+pub use mirror::{Feed, Mirror};
 pub use rollouts::StoredRollout;
 pub use runs::RunLogs;
 pub use schedule::ScheduleWatch;
@@ -128,6 +128,7 @@ pub struct Registry {
     /// Numbers the event records that this process writes.
     event_number: Arc<AtomicU32>,
     own_conditions: OwnConditions,
+    feed: Arc<mirror::FeedSlot>,
 }
 
 impl Registry {
@@ -176,6 +177,7 @@ impl Registry {
             required_epoch: Arc::new(RequiredEpoch::new(rollbacks)),
             event_number: Arc::default(),
             own_conditions: OwnConditions::default(),
+            feed: Arc::default(),
         }
     }
 
@@ -266,6 +268,29 @@ impl Registry {
     /// Returns how many records all watches have delivered, including their snapshots.
     pub fn watched_records(&self) -> u64 {
         self.etcd.watched_records()
+    }
+
+    /// Returns how the keys of each open watch begin, without their common prefix. The mirror's is
+    /// empty.
+    pub fn watches(&self) -> Vec<String> {
+        let (external, all) = (self.keyspace.identity_prefix(), self.keyspace.everything());
+        let prefixes = [
+            identity::HIDDEN_PREFIX,
+            &external,
+            &String::from_utf8_lossy(&all.start),
+        ];
+        let start = |range: &Range| {
+            let mut starts = prefixes
+                .iter()
+                .filter_map(|it| range.start.strip_prefix(it.as_bytes()));
+            let start = starts.next().unwrap_or(&range.start);
+            String::from_utf8_lossy(start).into_owned()
+        };
+        self.etcd
+            .watched_ranges()
+            .iter()
+            .map(|range| start(range))
+            .collect()
     }
 
     /// Writes a record. With `revision`, it returns false if the record was last written at another one.

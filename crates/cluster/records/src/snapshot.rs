@@ -6,7 +6,7 @@ use std::sync::Arc;
 use etcd_access::{Error, Range, txn_records};
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp};
 use model::volume::{BackupRecord, Inventory, Replica, VolumeRecord};
-use model::{Cluster, Machine, MachineId, MachineStates, UnitState};
+use model::{Cluster, Machine, MachineId, MachineStates, SharedMap, UnitState};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::decoding::without_delaying_others;
@@ -111,7 +111,7 @@ impl Registry {
             .range_unchecked("reading claims", &range, options)
             .await?;
         let claims = self.to_cluster(0, response.kvs()).claims;
-        Ok(claims.into_keys().collect())
+        Ok(claims.keys().cloned().collect())
     }
 
     /// Reads what concerns some units: the units, their files, targets, failed attempts and states, and
@@ -236,7 +236,7 @@ impl Registry {
         let options = GetOptions::new().with_limit(i64::try_from(count).unwrap_or(i64::MAX));
         let response = self.etcd.range("reading machines", &range, options).await?;
         let machines = self.to_cluster(0, response.kvs()).machines;
-        Ok(machines.into_values().collect())
+        Ok(machines.values().cloned().collect())
     }
 
     /// Reads the states of some units on all machines.
@@ -247,7 +247,7 @@ impl Registry {
     pub async fn unit_states(
         &self,
         units: &[UnitName],
-    ) -> Result<BTreeMap<UnitName, MachineStates>, Error> {
+    ) -> Result<SharedMap<UnitName, MachineStates>, Error> {
         let ranges: Vec<Range> = units
             .iter()
             .map(|unit| self.keyspace.states_of(unit))
@@ -266,7 +266,7 @@ impl Registry {
     pub async fn service_states(
         &self,
         units: &[UnitName],
-    ) -> Result<BTreeMap<UnitName, MachineStates>, Error> {
+    ) -> Result<SharedMap<UnitName, MachineStates>, Error> {
         let service = |unit: &UnitName| unit.template().unwrap_or_else(|| unit.clone());
         let services = BTreeMap::from_iter(units.iter().map(|unit| (service(unit), unit)));
         let range = |unit| self.keyspace.states_of_service(unit);

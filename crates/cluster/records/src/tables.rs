@@ -7,14 +7,12 @@
 
 #![expect(private_bounds, reason = "only this crate defines kinds of records")]
 
-use std::collections::BTreeMap;
-
 use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
 use etcd_client::{Compare, CompareOp, Txn};
 use front_plan::table as front;
-use model::MachineId;
 use model::names::table as names;
 use model::routing::{PORT_RESERVATION, ROUTE_LIFETIME};
+use model::{MachineId, SharedMap};
 
 use crate::records::{self, Leader, Record};
 use crate::{MAX_TXN_OPS, Registry};
@@ -28,7 +26,7 @@ use crate::{MAX_TXN_OPS, Registry};
 const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed() / 2;
 
 /// A record of a table.
-pub(crate) trait TableEntry: Record<Id = String> + PartialEq + Send + Sync {
+pub(crate) trait TableEntry: Record<Id = String> + Clone + PartialEq + Send + Sync {
     /// The name of the entry without which the table is invalid.
     const SEAL: &str;
 }
@@ -44,7 +42,7 @@ impl TableEntry for names::Entry {
 /// A part of a table, as of the last [`changed`](TableWatch::changed).
 pub struct TableWatch<E> {
     /// The entries. A malformed one counts as deleted.
-    pub entries: BTreeMap<String, E>,
+    pub entries: SharedMap<String, E>,
     /// The lease of the seal, if there is a seal.
     seal_lease: Option<i64>,
     revision: i64,
@@ -58,6 +56,9 @@ pub struct TableWriter<E> {
     is_leader: Compare,
     /// The lease for the seal, and its length in seconds.
     lease: Option<(i64, i64)>,
+    /// The wanted and the stored entries when they last agreed. An entry can differ only if it has
+    /// changed in either since then.
+    compared: [SharedMap<String, E>; 2],
 }
 
 impl Registry {
@@ -66,7 +67,7 @@ impl Registry {
     pub async fn watch_table<E: TableEntry>(&self, prefix: &str) -> TableWatch<E> {
         let range = Range::prefix(&self.keyspace.key::<E>(&prefix.to_owned()));
         let mut table = TableWatch {
-            entries: BTreeMap::new(),
+            entries: SharedMap::default(),
             seal_lease: None,
             revision: 0,
             registry: self.clone(),
@@ -84,6 +85,7 @@ impl Registry {
             stored: self.watch_table("").await,
             is_leader: Compare::value(self.keyspace.key::<Leader>(&()), CompareOp::Equal, leader),
             lease: None,
+            compared: Default::default(),
         }
     }
 
@@ -140,10 +142,7 @@ impl<E: TableEntry> TableWatch<E> {
                 self.seal_lease =
                     Some(change.record.lease()).filter(|lease| stored.is_some() && *lease != 0);
             }
-            match stored {
-                Some(stored) => self.entries.insert(name, stored.value),
-                None => self.entries.remove(&name),
-            };
+            self.entries.set(name, stored.map(|stored| stored.value));
         }
     }
 }
@@ -154,23 +153,18 @@ impl<E: TableEntry> TableWriter<E> {
     /// # Errors
     /// Fails if etcd does not answer in time. A part may have been written.
     #[boxed::future]
-    pub async fn write(&mut self, table: &BTreeMap<String, E>) -> Result<(), Error> {
+    pub async fn write(&mut self, table: &SharedMap<String, E>) -> Result<(), Error> {
         let Registry { etcd, keyspace, .. } = self.stored.registry.clone();
         self.stored.catch_up();
-        let (stored, seal) = (&self.stored.entries, table.get(E::SEAL));
-        // write the new entries before deleting the former ones
-        let changed = table
-            .iter()
-            .filter(|(name, entry)| *name != E::SEAL && stored.get(*name) != Some(entry));
-        let mut writes = Vec::from_iter(changed.map(|(name, entry)| keyspace.put(name, entry)));
-        let mut obsolete = Vec::from_iter(stored.keys().filter(|name| !table.contains_key(*name)));
-        // delete an obsolete seal first, so that a partly deleted table is never taken as valid
-        obsolete.sort_by_key(|name| *name != E::SEAL);
-        writes.extend(obsolete.into_iter().map(|name| keyspace.delete::<E>(name)));
-        if !self.commit(&writes).await? {
+        let writes = self.differences(table);
+        if writes.is_empty() {
+            self.compared = [table.clone(), self.stored.entries.clone()];
+        } else if !self.commit(&writes).await? {
             return Ok(());
         }
-        let Some(seal) = seal else { return Ok(()) };
+        let Some(seal) = table.get(E::SEAL) else {
+            return Ok(());
+        };
         let (lease, seconds) = match self.lease {
             Some((lease, seconds)) if etcd.renew_lease(lease).await? => (lease, seconds),
             _ => etcd.grant_lease(SEAL_SECONDS).await?,
@@ -187,9 +181,28 @@ impl<E: TableEntry> TableWriter<E> {
         Ok(())
     }
 
+    /// Returns the writes that make the stored table equal to `table`, apart from its seal.
+    fn differences(&self, table: &SharedMap<String, E>) -> Vec<etcd_client::TxnOp> {
+        let (stored, keyspace) = (&self.stored.entries, &self.stored.registry.keyspace);
+        let mut names = table.changed_keys(&self.compared[0]);
+        names.extend(stored.changed_keys(&self.compared[1]));
+        names.retain(|name| table.get(*name) != stored.get(*name));
+        // write the new entries before deleting the former ones
+        let changed = names.iter().filter(|name| **name != E::SEAL);
+        let puts = changed.filter_map(|name| Some(keyspace.put(*name, table.get(*name)?)));
+        let mut writes = Vec::from_iter(puts);
+        let mut obsolete =
+            Vec::from_iter(names.into_iter().filter(|name| !table.contains_key(*name)));
+        // delete an obsolete seal first, so that a partly deleted table is never taken as valid
+        obsolete.sort_by_key(|name| *name != E::SEAL);
+        writes.extend(obsolete.into_iter().map(|name| keyspace.delete::<E>(name)));
+        writes
+    }
+
     /// Executes the writes, and waits until the watch shows them. Returns false if another machine
     /// leads.
     async fn commit(&mut self, writes: &[etcd_client::TxnOp]) -> Result<bool, Error> {
+        let mut revision = 0;
         for batch in writes.chunks(MAX_TXN_OPS) {
             let txn = Txn::new().when([self.is_leader.clone()]).and_then(batch);
             let response = self
@@ -201,9 +214,10 @@ impl<E: TableEntry> TableWriter<E> {
             if !response.succeeded() {
                 return Ok(false);
             }
-            while self.stored.revision < response.header().map_or(0, |header| header.revision()) {
-                self.stored.changed().await;
-            }
+            revision = response.header().map_or(0, |header| header.revision());
+        }
+        while self.stored.revision < revision {
+            self.stored.changed().await;
         }
         Ok(true)
     }

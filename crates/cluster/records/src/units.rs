@@ -150,7 +150,7 @@ impl Registry {
     /// Fails if etcd does not answer in time.
     #[boxed::future]
     pub async fn destroy_copies(&self, names: &[UnitName]) -> Result<bool, Error> {
-        let reported = Vec::from_iter(self.unit_states(names).await?.into_keys());
+        let reported = Vec::from_iter(self.unit_states(names).await?.keys().cloned());
         for names in reported.chunks(MAX_TXN_OPS) {
             let marks = names.iter().map(|it| self.keyspace.put(it, &Destroyed {}));
             let txn = Txn::new().and_then(Vec::from_iter(marks));

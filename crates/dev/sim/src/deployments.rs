@@ -15,7 +15,7 @@ use fleetd::daemon::Shutdown;
 use futures_util::poll;
 use model::requirements::instance_file;
 use model::{DesiredState, MachineId};
-use records::{DEPLOYMENT_KINDS, Registry};
+use records::Registry;
 use testkit::Rng;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
@@ -186,7 +186,9 @@ fn api(cluster: &SimCluster) -> Result<&Registry> {
 /// Records a deployment in the way the API does.
 async fn send(registry: &Registry, request: &Request, id: &str) -> Result<()> {
     for attempt in 1.. {
-        let cluster = registry.snapshot(DEPLOYMENT_KINDS).await?;
+        // fail during an outage, as the API does
+        registry.ping().await?;
+        let cluster = registry.mirror().await.cluster().clone();
         let origin = Origin {
             id: format!("{id}.{attempt}").into(),
             ..Origin::default()

@@ -74,7 +74,7 @@ impl TestCluster {
                 let mut inventory = records
                     .inventories
                     .get(machine)
-                    .map(|it| (**it).clone())
+                    .cloned()
                     .unwrap_or_default();
                 let entry = InventoryEntry {
                     used: time.parse().unwrap(),

@@ -9,6 +9,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use model::SharedMap;
 use model::condition::{Condition, Subject};
 use model::superseded::{Absence, Measure};
 use network::Connection;
@@ -38,7 +39,7 @@ type Step = (Measure, Duration, Duration);
 
 pub(crate) async fn follow_list(
     conditions: &OwnConditions,
-    mut entries: watch::Receiver<BTreeMap<String, Absence>>,
+    mut entries: watch::Receiver<SharedMap<String, Absence>>,
 ) -> Infallible {
     let lack = "its kernel cannot end connections; use one with CONFIG_INET_DIAG_DESTROY";
     let lack = (!Connection::can_be_ended()).then_some(lack);
@@ -84,7 +85,7 @@ pub(crate) async fn follow_list(
     }
 }
 
-fn steps(entries: &BTreeMap<String, Absence>) -> BTreeSet<Step> {
+fn steps(entries: &SharedMap<String, Absence>) -> BTreeSet<Step> {
     let mut listed = BTreeSet::new();
     for absence in entries.values() {
         for measure in &absence.measures {

@@ -11,7 +11,7 @@ use std::io;
 use std::time::Duration;
 
 use model::names::Zone;
-use model::names::table::{DEMAND, Entry};
+use model::names::table::{DEMAND, DerivedTable, Entry};
 use model::protocol::NAMES_TABLE;
 use os::file_watch::{AddWatchFlags, FileWatch};
 use records::{Registry, TableWatch};
@@ -78,22 +78,25 @@ async fn follow_records(
     mut is_demanded: bool,
 ) -> Infallible {
     let mut mirror = registry.mirror().await;
+    let (mut table, mut changes) = (DerivedTable::default(), model::ChangeSet::All);
     loop {
         let started = Instant::now();
-        let is_written = zone_of(mirror.cluster()).is_none_or(|zone| file.write(zone));
+        table.update(mirror.cluster(), &changes);
+        let is_written =
+            !has_zone(mirror.cluster()) || file.write(Zone::from_table(table.entries()));
         sleep(pause_since(started)).await;
         if !is_demanded && mirror.cluster().machine_without(NAMES_TABLE).is_none() {
             is_demanded = registry.demand_names_table().await.is_ok();
         }
-        let changed = async { while mirror.changed().await.is_empty() {} };
-        let _ = timeout(patience(is_written), changed).await;
+        let changed = timeout(patience(is_written), mirror.changed_items());
+        changes = changed.await.unwrap_or_default();
     }
 }
 
-/// Derives the zone. Returns none for a store without any machine: that has lost its records while
-/// the units keep running, so the previous zone must stay.
-pub(crate) fn zone_of(cluster: &model::Cluster) -> Option<Zone> {
-    (!cluster.machines.is_empty()).then(|| Zone::of(cluster))
+/// Whether the records give a zone. A store without any machine has lost its records while the units
+/// keep running, so the previous zone must stay.
+pub(crate) fn has_zone(cluster: &model::Cluster) -> bool {
+    !cluster.machines.is_empty()
 }
 
 /// How long to collect changes after the work that has begun at a time.

@@ -2,17 +2,16 @@
 //!
 //! Each write renews the table's *seal*, which tells the machines that the table is current.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use model::MachineId;
-use model::names::table::{DEMAND, Entry};
+use model::names::table::{DEMAND, DerivedTable, Entry};
 use model::protocol::NAMES_TABLE;
+use model::{ChangeSet, MachineId};
 use records::{LeaderWatch, Registry, TableWatch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::publish::{pause_since, zone_of};
+use crate::publish::{has_zone, pause_since};
 
 /// The longest time between two renewals of the seal.
 const RENEWAL: Duration = Duration::from_secs(1);
@@ -41,25 +40,21 @@ async fn write_tables(registry: &Registry, machine: &MachineId) -> Infallible {
     drop(demand);
     let mut writer = registry.table_writer(machine.clone()).await;
     let mut mirror = registry.mirror().await;
-    let (mut table, mut has_changed) = (None::<BTreeMap<String, Entry>>, true);
+    let (mut table, mut changes) = (DerivedTable::default(), ChangeSet::All);
     loop {
         let (started, cluster) = (Instant::now(), mirror.cluster());
-        if has_changed {
-            let zone = zone_of(cluster).filter(|_| cluster.machine_without(NAMES_TABLE).is_none());
-            table = zone.map(model::names::Zone::into_table);
-        }
+        table.update(cluster, &changes);
         let pause = pause_since(started).min(RENEWAL / 2);
         // without a write the seal expires, and the machines read the records themselves
-        if let Some(table) = table.as_ref().filter(|_| mirror.is_connected()) {
-            let outcome = timeout(WRITE_TIMEOUT, writer.write(table)).await;
+        let is_readable = cluster.machine_without(NAMES_TABLE).is_none();
+        if is_readable && has_zone(cluster) && mirror.is_connected() {
+            let outcome = timeout(WRITE_TIMEOUT, writer.write(table.entries())).await;
             if !matches!(outcome, Ok(Ok(()))) {
                 tracing::debug!(?outcome, "cannot write the table of the names");
             }
         }
         sleep(pause).await;
-        let changed = async { while mirror.changed().await.is_empty() {} };
-        has_changed = timeout(RENEWAL.saturating_sub(pause), changed)
-            .await
-            .is_ok();
+        let changed = timeout(RENEWAL.saturating_sub(pause), mirror.changed_items());
+        changes = changed.await.unwrap_or_default();
     }
 }

@@ -203,7 +203,7 @@ impl Volumes {
             room,
             boot_id,
         };
-        if published.as_deref() != Some(&inventory) {
+        if published.as_ref() != Some(&inventory) {
             self.registry
                 .put_inventory(&self.machine, &inventory)
                 .await?;

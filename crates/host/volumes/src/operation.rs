@@ -81,7 +81,7 @@ impl<'a> OwnOperation<'a> {
     ) -> Vec<(Self, VolumeAction)> {
         let cluster = persist(|| registry.snapshot(&[RecordKind::Operations])).await;
         let mut resumable = Vec::new();
-        for mut record in cluster.operations.into_values() {
+        for (_, mut record) in cluster.operations {
             if record.step_of(machine).is_none() {
                 continue;
             }

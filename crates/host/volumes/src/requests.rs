@@ -419,7 +419,7 @@ impl Volumes {
             .await?
             .volumes;
         if let Some(inventory) = records.inventories.get(machine) {
-            let mut inventory = (**inventory).clone();
+            let mut inventory = inventory.clone();
             inventory.volumes.remove(name);
             self.registry.put_inventory(machine, &inventory).await?;
         }

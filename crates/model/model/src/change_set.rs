@@ -4,6 +4,9 @@ use unitfile::{Hash, UnitName};
 
 use crate::MachineId;
 
+/// The most items that [`ChangeSet::merge_bounded`] collects.
+const MAX_UNREAD: usize = 100_000;
+
 /// The items that have changed since the cluster was last looked at, so that only these are
 /// examined.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +28,8 @@ pub enum ChangedItem {
     Assignment(MachineId, UnitName),
     /// The machine's registration, metadata, cordon or schedule header changed.
     Machine(MachineId),
+    /// What the machine has found out about one of its sites changed.
+    Site(MachineId),
     /// The state that the machine reports for the unit changed.
     UnitState(UnitName, MachineId),
 }
@@ -42,6 +47,16 @@ impl ChangeSet {
             (ChangeSet::Items(items), ChangeSet::Items(later_items)) => items.extend(later_items),
             (_, ChangeSet::All) => *self = ChangeSet::All,
             (ChangeSet::All, _) => {}
+        }
+    }
+
+    /// As [`merge`](Self::merge), for a reader that may not look for a long time. With too many items,
+    /// it must look at everything.
+    pub fn merge_bounded(&mut self, later: &ChangeSet) {
+        if self.len().saturating_add(later.len()) > MAX_UNREAD {
+            *self = ChangeSet::All;
+        } else {
+            self.merge(later.clone());
         }
     }
 

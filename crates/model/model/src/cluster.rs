@@ -6,7 +6,6 @@ mod machines;
 mod network;
 mod operations;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,98 +22,99 @@ use crate::volume::VolumeRecords;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
     Machine, MachineId, MachineStates, MoveRequest, Phase, RanOn, RecordChange, Requirements,
-    Reschedule, Rollout, Unit, UnitRecord, UnitState,
+    Reschedule, Rollout, SharedMap, SharedSet, Unit, UnitRecord, UnitState,
 };
 
 /// All records of the cluster at one revision.
 ///
 /// [`Cluster::apply`] keeps the snapshot up to date. The scheduler, the API and the agents read it.
+/// A clone shares all records with the original, and takes constant time.
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
     /// The revision of the registry that the snapshot shows.
     pub revision: i64,
     /// Unit files by the hash of their content.
-    pub files: BTreeMap<Hash, FileRecord>,
+    pub files: SharedMap<Hash, FileRecord>,
     /// Units by name.
-    pub units: BTreeMap<UnitName, Unit>,
+    pub units: SharedMap<UnitName, Unit>,
     /// Registered machines: those whose lease is alive.
-    pub machines: BTreeMap<MachineId, Machine>,
+    pub machines: SharedMap<MachineId, Machine>,
     /// Metadata set through the API. It overrides the machine's own; an empty value hides a key.
-    pub metadata_overrides: BTreeMap<MachineId, BTreeMap<String, String>>,
+    pub metadata_overrides: SharedMap<MachineId, SharedMap<String, String>>,
     /// Cordoned machines, which get no new units. A cordon also applies while the machine is lost.
-    pub cordons: BTreeMap<MachineId, Cordon>,
+    pub cordons: SharedMap<MachineId, Cordon>,
     /// Machines whose lease expired recently, or that still have units assigned.
-    pub lost_machines: BTreeMap<MachineId, LostMachine>,
+    pub lost_machines: SharedMap<MachineId, LostMachine>,
     /// How often machines were lost lately.
-    pub losses: BTreeMap<MachineId, Losses>,
+    pub losses: SharedMap<MachineId, Losses>,
     /// Lost machines that an operator has given up with `fleetctl forget`.
-    pub forgotten_machines: BTreeSet<MachineId>,
+    pub forgotten_machines: SharedSet<MachineId>,
     /// Units that an operator has asked to move, with the machine to move them to.
-    pub move_requests: BTreeMap<UnitName, MoveRequest>,
+    pub move_requests: SharedMap<UnitName, MoveRequest>,
     /// The units assigned to each machine. A lost machine keeps its assignments until the leader
     /// deletes them.
-    pub schedule: BTreeMap<MachineId, BTreeMap<UnitName, Assignment>>,
+    pub schedule: SharedMap<MachineId, SharedMap<UnitName, Assignment>>,
     /// Units that each machine is ordered to stop and remove. An order stays until the machine has
     /// confirmed it: a unit that is merely missing from the schedule keeps running.
-    pub removals: BTreeMap<MachineId, BTreeSet<UnitName>>,
+    pub removals: SharedMap<MachineId, SharedSet<UnitName>>,
     /// Destroyed units whose removal has not been ordered yet, with the revision of the request.
-    pub destroyed_units: BTreeMap<UnitName, i64>,
+    pub destroyed_units: SharedMap<UnitName, i64>,
     /// Units that machines report but that have no record, because the record was deleted or an
     /// earlier state of the registry was restored.
-    pub units_missing_record: BTreeSet<UnitName>,
+    pub units_missing_record: SharedSet<UnitName>,
     /// The generation of each machine for which its schedule was decided.
-    pub scheduled_generations: BTreeMap<MachineId, i64>,
+    pub scheduled_generations: SharedMap<MachineId, i64>,
     /// The epoch in which each machine's schedule was decided. A new epoch begins when records were
     /// lost or rolled back.
-    pub scheduled_epochs: BTreeMap<MachineId, u64>,
+    pub scheduled_epochs: SharedMap<MachineId, u64>,
     /// The machine to which each unit is scheduled. Global units have no target.
-    pub targets: BTreeMap<UnitName, MachineId>,
+    pub targets: SharedMap<UnitName, MachineId>,
     /// Units that were moved because they failed repeatedly.
-    pub reschedules: BTreeMap<UnitName, Reschedule>,
+    pub reschedules: SharedMap<UnitName, Reschedule>,
     /// The machines on which units with conditions have run.
-    pub ran_on: BTreeMap<UnitName, RanOn>,
+    pub ran_on: SharedMap<UnitName, RanOn>,
     /// The latest rollout of each service: a template, or a unit that is no instance.
-    pub rollouts: BTreeMap<UnitName, Rollout>,
+    pub rollouts: SharedMap<UnitName, Rollout>,
     /// The latest deployments of each set.
-    pub sets: BTreeMap<Arc<str>, SetRecord>,
+    pub sets: SharedMap<Arc<str>, SetRecord>,
     /// The contents of deployments.
     pub deployment_parts: Parts,
     /// The running and the recently ended operations, by [`Operation::key`].
-    pub operations: BTreeMap<String, Operation>,
+    pub operations: SharedMap<String, Operation>,
     /// The latest request to reboot machines.
     pub reboot: Option<Reboot>,
     /// The units that machines had when they went down.
-    pub displaced: BTreeMap<MachineId, Displaced>,
+    pub displaced: SharedMap<MachineId, Displaced>,
     /// The claims of units with `Fence=yes`.
-    pub claims: BTreeMap<UnitName, Claim>,
+    pub claims: SharedMap<UnitName, Claim>,
     /// Where the data of units is.
     pub volumes: VolumeRecords,
     /// The state of each unit, as each machine reports it.
-    pub unit_states: BTreeMap<UnitName, MachineStates>,
+    pub unit_states: SharedMap<UnitName, MachineStates>,
     /// What the leader has asked the machines to check.
-    pub checks: BTreeMap<Checker, Checks>,
+    pub checks: SharedMap<Checker, Checks>,
     /// What each machine has checked. Read it with [`Cluster::condition`].
-    pub conditions: BTreeMap<MachineId, Conditions>,
+    pub conditions: SharedMap<MachineId, Conditions>,
     /// Where the units of each boot of a machine listen.
-    pub servers: BTreeMap<Boot, Servers>,
+    pub servers: SharedMap<Boot, Servers>,
     /// Which of these servers are superseded.
-    pub superseded: BTreeMap<String, Absence>,
+    pub superseded: SharedMap<String, Absence>,
     /// For each need of a unit, how many units have it.
-    pub needs: BTreeMap<Subject, usize>,
+    pub needs: SharedMap<Subject, usize>,
     /// The machine that leads the cluster.
     pub leader: Option<MachineId>,
     /// The units whose files refer to a template that systemd instantiates, by the template.
-    pub template_users: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    pub template_users: SharedMap<UnitName, SharedSet<UnitName>>,
     /// The units that systemd stops together with a unit, by that unit.
-    pub dependents: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    pub dependents: SharedMap<UnitName, SharedSet<UnitName>>,
     /// For each name in a `PropagatesStopTo=`, the units that have it.
-    pub stoppers: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    pub stoppers: SharedMap<UnitName, SharedSet<UnitName>>,
     /// For each pattern in a `MachineOf=`, the units that have it.
-    pub followers: BTreeMap<String, BTreeSet<UnitName>>,
+    pub followers: SharedMap<String, SharedSet<UnitName>>,
     /// The units that are [stand-ins](crate::stand_in).
-    pub stand_ins: BTreeSet<UnitName>,
+    pub stand_ins: SharedSet<UnitName>,
     /// Units whose unit file is missing, by the hash of the file.
-    pub units_missing_file: BTreeMap<Hash, BTreeSet<UnitName>>,
+    pub units_missing_file: SharedMap<Hash, SharedSet<UnitName>>,
 }
 
 impl Cluster {
@@ -177,67 +177,66 @@ impl Cluster {
                 }
             }
             RecordChange::Unit(name, record) => self.apply_unit(&name, record),
-            RecordChange::Machine(id, machine) => set(&mut self.machines, id, machine),
+            RecordChange::Machine(id, machine) => self.machines.set(id, machine),
             RecordChange::Metadata(id, key, value) => {
-                set_nested(&mut self.metadata_overrides, id, key, value);
+                self.metadata_overrides.set_nested(id, key, value);
             }
-            RecordChange::Cordon(id, cordon) => set(&mut self.cordons, id, cordon),
-            RecordChange::MoveRequest(unit, request) => set(&mut self.move_requests, unit, request),
-            RecordChange::Lost(id, record) => set(&mut self.lost_machines, id, record),
-            RecordChange::Losses(id, record) => set(&mut self.losses, id, record),
-            RecordChange::Forgotten(id, true) => drop(self.forgotten_machines.insert(id)),
-            RecordChange::Forgotten(id, false) => drop(self.forgotten_machines.remove(&id)),
+            RecordChange::Cordon(id, cordon) => self.cordons.set(id, cordon),
+            RecordChange::MoveRequest(unit, request) => self.move_requests.set(unit, request),
+            RecordChange::Lost(id, record) => self.lost_machines.set(id, record),
+            RecordChange::Losses(id, record) => self.losses.set(id, record),
+            RecordChange::Forgotten(id, exists) => self.forgotten_machines.set(id, exists),
             RecordChange::Assignment(id, unit, assignment) => {
-                self.clear_removal(&id, &unit);
-                set_nested(&mut self.schedule, id, unit, assignment);
+                self.removals.remove_member(&id, &unit);
+                self.schedule.set_nested(id, unit, assignment);
             }
             RecordChange::Removal(id, unit) => {
-                set_nested(&mut self.schedule, id.clone(), unit.clone(), None);
-                self.removals.entry(id).or_default().insert(unit);
+                self.schedule.set_nested(id.clone(), unit.clone(), None);
+                self.removals.or_default(id).insert(unit);
             }
             RecordChange::Destroyed(unit, revision) => {
-                set(&mut self.destroyed_units, unit, revision);
+                self.destroyed_units.set(unit, revision);
             }
             RecordChange::ScheduleHeader(id, header) => {
                 let generation = header.map(|header| header.generation);
                 let epoch = header.map(|header| header.epoch);
-                set(&mut self.scheduled_generations, id.clone(), generation);
-                set(&mut self.scheduled_epochs, id, epoch);
+                self.scheduled_generations.set(id.clone(), generation);
+                self.scheduled_epochs.set(id, epoch);
             }
-            RecordChange::Target(unit, machine) => set(&mut self.targets, unit, machine),
+            RecordChange::Target(unit, machine) => self.targets.set(unit, machine),
             RecordChange::UnitState(unit, id, state) => {
-                let states = self.unit_states.entry(unit.clone()).or_default();
+                let states = self.unit_states.or_default(unit.clone());
                 states.set(id, state);
                 if states.is_empty() {
                     self.unit_states.remove(&unit);
                 }
                 self.update_missing_record(&unit);
             }
-            RecordChange::Reschedule(unit, record) => set(&mut self.reschedules, unit, record),
-            RecordChange::RanOn(unit, record) => set(&mut self.ran_on, unit, record),
+            RecordChange::Reschedule(unit, record) => self.reschedules.set(unit, record),
+            RecordChange::RanOn(unit, record) => self.ran_on.set(unit, record),
             RecordChange::Rollout(service, rollout) => {
                 self.apply_rollout(&service, rollout, changes);
             }
             RecordChange::RolloutProgress(service, progress) => {
                 self.apply_progress(&service, progress, changes);
             }
-            RecordChange::Set(name, record) => set(&mut self.sets, name, record),
+            RecordChange::Set(name, record) => self.sets.set(name, record),
             RecordChange::DeploymentPart(id, part) => {
                 for file in self.deployment_parts.set(id, part) {
                     changes.add(ChangedItem::File(file));
                 }
             }
-            RecordChange::Operation(subject, record) => set(&mut self.operations, subject, record),
+            RecordChange::Operation(subject, record) => self.operations.set(subject, record),
             RecordChange::Reboot(reboot) => self.reboot = reboot.map(|it| *it),
-            RecordChange::Displaced(id, record) => set(&mut self.displaced, id, record),
-            RecordChange::Claim(unit, claim) => set(&mut self.claims, unit, claim),
+            RecordChange::Displaced(id, record) => self.displaced.set(id, record),
+            RecordChange::Claim(unit, claim) => self.claims.set(unit, claim),
             RecordChange::Volume(change) => self.volumes.apply(*change),
-            RecordChange::Checks(checker, checks) => set(&mut self.checks, checker, checks),
+            RecordChange::Checks(checker, checks) => self.checks.set(checker, checks),
             RecordChange::Condition(id, subject, condition) => {
-                set_nested(&mut self.conditions, id, subject, condition)
+                self.conditions.set_nested(id, subject, condition)
             }
-            RecordChange::Servers(boot, record) => set(&mut self.servers, boot, record),
-            RecordChange::Superseded(name, entry) => set(&mut self.superseded, name, entry),
+            RecordChange::Servers(boot, record) => self.servers.set(boot, record),
+            RecordChange::Superseded(name, entry) => self.superseded.set(name, entry),
             RecordChange::Leader(machine) => self.leader = machine,
         }
     }
@@ -306,11 +305,11 @@ impl Cluster {
     fn apply_file(&mut self, hash: Hash, file: Option<FileRecord>) -> Vec<UnitName> {
         let existed = self.files.contains_key(&hash);
         let exists = file.is_some();
-        set(&mut self.files, hash, file);
+        self.files.set(hash, file);
         let affected_units: Vec<UnitName> = match (existed, exists) {
             (false, true) => {
                 let units = self.units_missing_file.remove(&hash);
-                units.into_iter().flatten().collect()
+                units.iter().flat_map(|it| it.iter()).cloned().collect()
             }
             // The leader deletes unused files only: something else has deleted this one.
             (true, false) => {
@@ -335,7 +334,7 @@ impl Cluster {
 
     fn apply_unit(&mut self, name: &UnitName, record: Option<UnitRecord>) {
         if let Some(previous_hash) = self.units.get(name).map(|unit| unit.hash) {
-            self.clear_missing_file(previous_hash, name);
+            self.units_missing_file.remove_member(&previous_hash, name);
         }
         let unit = record.map(|record| Unit {
             requirements: self.requirements(name, record.hash),
@@ -358,53 +357,50 @@ impl Cluster {
         if let Some(old) = self.units.get(name).and_then(|it| it.requirements.as_ref()) {
             for need in old.needs.iter().filter(|_| !name.is_template()) {
                 let others = self.needs.get(&need.subject).map(|units| units - 1);
-                set(
-                    &mut self.needs,
-                    need.subject.clone(),
-                    others.filter(|units| *units > 0),
-                );
+                self.needs
+                    .set(need.subject.clone(), others.filter(|units| *units > 0));
             }
             for used in &old.templates {
-                remove_member(&mut self.template_users, &used.template, name);
+                self.template_users.remove_member(&used.template, name);
             }
             for peer in &old.peers {
-                remove_member(&mut self.followers, &peer.pattern(), name);
+                self.followers.remove_member(&peer.pattern(), name);
             }
             for stopped in &old.stops {
-                remove_member(&mut self.stoppers, stopped, name);
+                self.stoppers.remove_member(stopped, name);
             }
             for dependency in &old.stops_with {
-                remove_member(&mut self.dependents, dependency, name);
+                self.dependents.remove_member(dependency, name);
             }
         }
         if let Some(new) = unit.as_ref().and_then(|it| it.requirements.as_ref()) {
             for need in new.needs.iter().filter(|_| !name.is_template()) {
-                *self.needs.entry(need.subject.clone()).or_default() += 1;
+                *self.needs.or_default(need.subject.clone()) += 1;
             }
             for used in &new.templates {
-                let users = self.template_users.entry(used.template.clone());
-                users.or_default().insert(name.clone());
+                self.template_users
+                    .or_default(used.template.clone())
+                    .insert(name.clone());
             }
             for peer in &new.peers {
-                let followers = self.followers.entry(peer.pattern());
-                followers.or_default().insert(name.clone());
+                self.followers
+                    .or_default(peer.pattern())
+                    .insert(name.clone());
             }
             for stopped in &new.stops {
-                let stoppers = self.stoppers.entry(stopped.clone());
-                stoppers.or_default().insert(name.clone());
+                self.stoppers
+                    .or_default(stopped.clone())
+                    .insert(name.clone());
             }
             for dependency in &new.stops_with {
-                let dependents = self.dependents.entry(dependency.clone());
-                dependents.or_default().insert(name.clone());
+                self.dependents
+                    .or_default(dependency.clone())
+                    .insert(name.clone());
             }
         }
-        self.stand_ins.remove(name);
-        self.stand_ins.extend(
-            unit.iter()
-                .filter(|it| it.is_stand_in())
-                .map(|it| it.name.clone()),
-        );
-        set(&mut self.units, name.clone(), unit);
+        let is_stand_in = unit.as_ref().is_some_and(Unit::is_stand_in);
+        self.stand_ins.set(name.clone(), is_stand_in);
+        self.units.set(name.clone(), unit);
     }
 
     /// Stores or deletes a rollout. Adds to `changes` the unit files that may be unused now, and
@@ -415,11 +411,9 @@ impl Cluster {
         rollout: Option<Rollout>,
         changes: &mut ChangeSet,
     ) {
-        let previous = match rollout {
-            Some(rollout) => self.rollouts.insert(service.clone(), rollout),
-            None => self.rollouts.remove(service),
-        };
-        let (previous, current) = (previous.iter(), self.rollouts.get(service).into_iter());
+        let previous = self.rollouts.remove(service);
+        self.rollouts.set(service.clone(), rollout);
+        let (previous, current) = (previous.as_deref().into_iter(), self.rollouts.get(service));
         let files: BTreeSet<Hash> = previous.clone().flat_map(Rollout::unit_files).collect();
         let global_units: BTreeSet<&UnitName> = previous
             .chain(current)
@@ -455,7 +449,10 @@ impl Cluster {
             for file in previous.flat_map(|it| [it.from, it.to, it.current]) {
                 changes.add(ChangedItem::File(file));
             }
-            set(&mut rollout.targets, id, target);
+            match target {
+                Some(target) => rollout.targets.insert(id, target),
+                None => rollout.targets.remove(&id),
+            };
         }
     }
 
@@ -463,8 +460,9 @@ impl Cluster {
     /// `units_missing_file`, and gets its requirements with the file.
     fn requirements(&mut self, name: &UnitName, hash: Hash) -> Option<Arc<Requirements>> {
         let Some(record) = self.files.get(&hash) else {
-            let units = self.units_missing_file.entry(hash).or_default();
-            units.insert(name.clone());
+            self.units_missing_file
+                .or_default(hash)
+                .insert(name.clone());
             return None;
         };
         let requirements = Requirements::from_unit_file(name, &record.file);
@@ -472,58 +470,7 @@ impl Cluster {
     }
 
     fn update_missing_record(&mut self, unit: &UnitName) {
-        if self.unit_states.contains_key(unit) && !self.units.contains_key(unit) {
-            self.units_missing_record.insert(unit.clone())
-        } else {
-            self.units_missing_record.remove(unit)
-        };
-    }
-
-    fn clear_removal(&mut self, machine: &MachineId, unit: &UnitName) {
-        remove_member(&mut self.removals, machine, unit);
-    }
-
-    fn clear_missing_file(&mut self, hash: Hash, unit: &UnitName) {
-        remove_member(&mut self.units_missing_file, &hash, unit);
-    }
-}
-
-/// Inserts the value, or removes the key if there is none.
-pub(crate) fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
-    match value {
-        Some(value) => map.insert(key, value),
-        None => map.remove(&key),
-    };
-}
-
-/// The same for a map of maps, which keeps no empty inner map.
-pub(crate) fn set_nested<A: Ord, B: Ord, V>(
-    map: &mut BTreeMap<A, BTreeMap<B, V>>,
-    outer_key: A,
-    inner_key: B,
-    value: Option<V>,
-) {
-    match map.entry(outer_key) {
-        Entry::Vacant(entry) => {
-            if let Some(value) = value {
-                entry.insert(BTreeMap::from([(inner_key, value)]));
-            }
-        }
-        Entry::Occupied(mut entry) => {
-            set(entry.get_mut(), inner_key, value);
-            if entry.get().is_empty() {
-                entry.remove();
-            }
-        }
-    }
-}
-
-/// Removes a member from the set at `key`, and the set with its last member.
-fn remove_member<K: Ord, V: Ord>(map: &mut BTreeMap<K, BTreeSet<V>>, key: &K, member: &V) {
-    if let Some(members) = map.get_mut(key) {
-        members.remove(member);
-        if members.is_empty() {
-            map.remove(key);
-        }
+        let is_missing = self.unit_states.contains_key(unit) && !self.units.contains_key(unit);
+        self.units_missing_record.set(unit.clone(), is_missing);
     }
 }

@@ -8,7 +8,7 @@ mod needs;
 mod site;
 mod subject;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -150,7 +150,7 @@ impl Condition {
 }
 
 /// The conditions of one machine.
-pub type Conditions = BTreeMap<Subject, Condition>;
+pub type Conditions = crate::SharedMap<Subject, Condition>;
 
 /// The record `checks/<machine>`: what a machine is to check. `checks/@all` is for every machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

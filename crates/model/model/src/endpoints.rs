@@ -4,16 +4,20 @@
 //! sent to it.
 
 mod endpoint;
+mod index;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use unitfile::{UnitName, UnitType};
 
+use crate::condition::{Cause, Subject};
 use crate::stand_in::Switch;
 use crate::{Activity, Cluster, Kind, Machine, MachineId, Requirements, UnitState};
 
 pub use endpoint::Endpoint;
+pub use index::{Affected, InstanceIndex, NamesOf};
 
 /// A unit on one registered machine.
 #[derive(Debug, Clone)]
@@ -123,6 +127,16 @@ impl Cluster {
             }
         }
         copies
+    }
+
+    /// The addresses of the sites that a machine has found to ignore requests.
+    pub fn unanswered_sites(&self, machine: &MachineId) -> BTreeSet<SocketAddr> {
+        let conditions = self.conditions.get(machine).into_iter().flatten();
+        let sites = conditions.filter_map(|(subject, condition)| match subject {
+            Subject::Site(site) if condition.cause() == Cause::Unanswered => Some(site.address),
+            _ => None,
+        });
+        sites.collect()
     }
 
     /// Whether the unit is a socket whose service is unhealthy. A socket stays listed while its service

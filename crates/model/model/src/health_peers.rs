@@ -1,7 +1,5 @@
 //! Compares the health of a unit with that of the other instances of its service, before a restart.
 
-use std::collections::BTreeMap;
-
 use unitfile::UnitName;
 
 use crate::{HealthStatus, MachineId, MachineStates};
@@ -24,7 +22,7 @@ impl Peers {
     /// All machines derive the same order of restarts: a unit that is being restarted comes first, then
     /// the one with the fewest restarts. A unit that never recovers therefore holds up no other.
     pub fn in_service(
-        states: &BTreeMap<UnitName, MachineStates>,
+        states: &crate::SharedMap<UnitName, MachineStates>,
         unit: &UnitName,
         machine: &MachineId,
     ) -> Peers {

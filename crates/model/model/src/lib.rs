@@ -94,6 +94,7 @@ pub mod resources;
 pub mod rollout;
 pub mod routing;
 pub mod run;
+mod shared_map;
 pub mod spec;
 pub mod stand_in;
 pub mod superseded;
@@ -132,6 +133,7 @@ pub use remedy::closest_machine;
 pub use requirements::{Requirements, UpdateAction};
 pub use resources::Resources;
 pub use rollout::Rollout;
+pub use shared_map::{SharedMap, SharedSet};
 pub use spec::UnitSpec;
 pub use time_span::{format_time_span, parse_time_span};
 pub use unit::{

@@ -113,7 +113,7 @@ pub struct ScheduleHeader {
 }
 
 impl RecordChange {
-    /// The item that the scheduler must look at again after this change, if there is one.
+    /// The item that readers must look at again after this change, if there is one.
     pub(crate) fn changed_item(&self) -> Option<ChangedItem> {
         Some(match self {
             RecordChange::File(hash, _) => ChangedItem::File(*hash),
@@ -138,6 +138,9 @@ impl RecordChange {
             }
             RecordChange::Condition(machine, subject, _) if subject.affects_placement() => {
                 ChangedItem::Machine(machine.clone())
+            }
+            RecordChange::Condition(machine, Subject::Site(_), _) => {
+                ChangedItem::Site(machine.clone())
             }
             // `Cluster` adds what a rollout or a deployment affects
             RecordChange::Leader(_)

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use model::deployment::Content;
 use model::volume::VolumeName;
 use model::{
-    Cluster, Cordon, DesiredState, FileRecord, MachineId, MoveRequest, RecordChange, UnitRecord,
+    ChangeSet, Cluster, Cordon, DesiredState, FileRecord, MachineId, MoveRequest, RecordChange,
+    UnitRecord,
 };
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -107,15 +108,15 @@ impl Change {
         units.collect()
     }
 
-    /// Returns the records as they would be before the scheduler has reacted.
-    pub(crate) fn applied_to(&self, cluster: &Cluster) -> Cluster {
-        let mut changed = cluster.clone();
+    /// Returns the records as they would be before the scheduler has reacted, and what differs in them.
+    pub(crate) fn applied_to(&self, cluster: &Cluster) -> (Cluster, ChangeSet) {
+        let (mut changed, mut items) = (cluster.clone(), ChangeSet::default());
         for edit in &self.edits {
             for record in edit.clone().into_records(&changed, self.sticky) {
-                changed.apply(record);
+                changed.apply_tracked(record, &mut items);
             }
         }
-        changed
+        (changed, items)
     }
 }
 

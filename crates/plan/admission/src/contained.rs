@@ -1,5 +1,5 @@
-//! Recognizes the everyday changes that no guard objects to. Judging any other change
-//! costs two plans of the whole cluster.
+//! Recognizes the everyday changes that no guard objects to. For any other change, the
+//! guards look at all units.
 
 use model::{Cluster, DesiredState, Namespace, Requirements, glob};
 use unitfile::UnitName;

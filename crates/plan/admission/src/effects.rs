@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::Volume;
 use model::volume::Ties;
-use model::{Cluster, MachineId, Requirements};
-use scheduler::{Explainer, PlanContext};
+use model::{ChangeSet, Cluster, MachineId, Requirements};
+use scheduler::{Explainer, PlanContext, Simulator};
 use unitfile::{UnitFile, UnitName};
 
 use crate::disruption::Disruption;
@@ -37,9 +37,15 @@ pub(crate) struct Move {
 }
 
 impl<'a> Effects<'a> {
-    pub(crate) fn of(present: &'a Cluster, change: &'a Change, context: &PlanContext) -> Self {
-        let before = settled(present, context);
-        let after = settled(&change.applied_to(present), context);
+    pub(crate) fn of(
+        simulator: &mut Simulator,
+        present: &'a Cluster,
+        change: &'a Change,
+        context: &PlanContext,
+    ) -> Self {
+        let before = simulator.settled(present.clone(), &ChangeSet::default(), context);
+        let (changed, items) = change.applied_to(present);
+        let after = simulator.settled(changed, &items, context);
         let new_files = change.edits.iter().filter_map(|edit| match edit {
             Edit::Store(unit, file, _)
                 if present
@@ -79,15 +85,6 @@ impl<'a> Effects<'a> {
 /// The options of a unit.
 pub(crate) fn options<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements> {
     cluster.units.get(unit)?.requirements.as_deref()
-}
-
-/// Returns the records when the leader has done all that they ask for.
-fn settled(cluster: &Cluster, context: &PlanContext) -> Cluster {
-    let (mut cluster, plan) = scheduler::simulate(cluster, &[], context);
-    for record in plan.changes.iter().flat_map(model::Change::record_changes) {
-        cluster.apply(record);
-    }
-    cluster
 }
 
 /// Returns the units that get their first machine, or lose one machine and gain another. A global

@@ -7,14 +7,14 @@
 //! | file | content |
 //! |---|---|
 //! | `change` | a request, in one form for all routes |
-//! | `effects` | the units that would move, found by the scheduler on a copy of the records |
+//! | `effects` | the units that would move, found by the scheduler on a snapshot of the records |
 //! | `disruption`, `dependencies` | the units that systemd would then stop or start |
 //! | `data` | guards: data that stays behind, is at risk, or lacks room |
 //! | `closed_volumes` | guard: processes outside of a volume's units that write to it |
 //! | `neighbors` | guards: units that the request does not name, and their volumes, names and ports |
 //! | `removals` | guards: domains and dependencies that the request takes away |
 //! | `replacements` | guard: a circle of `Replaces=` |
-//! | `contained` | the everyday changes that cannot have findings, and need no copy of the records |
+//! | `contained` | the everyday changes that cannot have findings, and need no plan |
 //!
 //! The policy is [`WarningPolicy::verdict`](api_types::warning::WarningPolicy::verdict). The files of a
 //! deployment have further guards in `unit-directory`.
@@ -36,7 +36,7 @@ mod tests;
 
 use api_types::warning::Finding;
 use model::Cluster;
-use scheduler::PlanContext;
+use scheduler::{PlanContext, Simulator};
 use unitfile::{UnitFile, UnitName};
 
 pub use change::{Change, Edit, Source};
@@ -71,9 +71,15 @@ pub struct Judgment {
     pub closed_volumes: Vec<ClosedVolume>,
 }
 
-/// Judges a change.
-pub fn judge(cluster: &Cluster, change: &Change, context: &PlanContext) -> Judgment {
-    let effects = Effects::of(cluster, change, context);
+/// Judges a change. The simulator must have [noted](Simulator::note) how `cluster` has changed since
+/// the previous call.
+pub fn judge(
+    simulator: &mut Simulator,
+    cluster: &Cluster,
+    change: &Change,
+    context: &PlanContext,
+) -> Judgment {
+    let effects = Effects::of(simulator, cluster, change, context);
     Judgment {
         findings: GUARDS.iter().flat_map(|guard| guard(&effects)).collect(),
         closed_volumes: closed_volumes::find(&effects),

@@ -11,6 +11,7 @@
 use api_types::warning::WarningPolicy;
 use model::volume::{InventoryEntry, OtherWriter, VolumeChange};
 use model::{DesiredState, RecordChange};
+use scheduler::Simulator;
 use test_cluster::{TestCluster, machine_id, option, unit};
 use unitfile::UnitFile;
 
@@ -35,7 +36,7 @@ fn settle(test: &mut TestCluster) -> String {
     for (unit, machine) in test.cluster.targets.clone() {
         test.line(&format!("runs {machine} {unit}"));
         let listed = test.cluster.volumes.inventories.get(&machine);
-        let mut inventory = listed.map(|listed| (**listed).clone()).unwrap_or_default();
+        let mut inventory = listed.cloned().unwrap_or_default();
         for volume in options(&test.cluster, &unit).unwrap().volume_names() {
             let entry = InventoryEntry {
                 unit: Some(unit.clone()),
@@ -63,7 +64,13 @@ fn verdict(test: &TestCluster, caller: &str, edits: &str) -> String {
     };
     let reaches = |unit: &str| caller != "staging" || unit.starts_with("staging--");
     let verdict = policy.verdict(
-        &judge(&test.cluster, &change, &test.context).findings,
+        &judge(
+            &mut Simulator::default(),
+            &test.cluster,
+            &change,
+            &test.context,
+        )
+        .findings,
         &reaches,
     );
     let verdict = verdict.and_then(|warnings| {
@@ -93,7 +100,13 @@ fn writers(test: &TestCluster, edits: &str) -> String {
             only_appends,
         });
     let change = Change::of(edits.split(", ").map(edit));
-    let closed = judge(&test.cluster, &change, &test.context).closed_volumes;
+    let closed = judge(
+        &mut Simulator::default(),
+        &test.cluster,
+        &change,
+        &test.context,
+    )
+    .closed_volumes;
     let findings = Vec::from_iter(closed.iter().flat_map(|volume| volume.findings(&writers)));
     let warnings = WarningPolicy::default()
         .verdict(&findings, &|_| true)

@@ -377,8 +377,10 @@ fn activated_units(cluster: &Cluster, request: &Request) -> BTreeSet<UnitName> {
 /// named the set. It probably comes from another directory with the same name.
 pub(crate) fn check_set(cluster: &Cluster, request: &Request) -> Option<PlanError> {
     let units = cluster.units.values();
-    let mut members = units.filter(|unit| unit.set.as_ref() == Some(&request.set));
-    let example = members.clone().next()?.name.clone();
+    let mut members = units
+        .filter(|unit| unit.set.as_ref() == Some(&request.set))
+        .peekable();
+    let example = members.peek()?.name.clone();
     let is_familiar = members.any(|unit| request.units.contains_key(&unit.name));
     (!is_familiar && !request.is_set_given).then(|| PlanError::ForeignSet {
         set: Arc::clone(&request.set),

@@ -45,7 +45,7 @@ fn line(test: &mut TestCluster, line: &str) -> String {
             let mut inventory = records
                 .inventories
                 .get(machine)
-                .map(|it| (**it).clone())
+                .cloned()
                 .unwrap_or_default();
             inventory
                 .volumes
@@ -60,7 +60,7 @@ fn line(test: &mut TestCluster, line: &str) -> String {
         ["no-room", machine] => {
             let inventory = Inventory {
                 room: Some(1 << 20),
-                ..(*records.inventories[machine]).clone()
+                ..records.inventories[machine].clone()
             };
             records.apply(VolumeChange::Inventory(
                 machine_id(machine),

@@ -20,9 +20,8 @@ fn problems_match_scenarios() {
 
 /// A leader places the units, and their machines run them.
 fn settle(test: &mut TestCluster) -> String {
-    test.cluster.apply(RecordChange::Leader(
-        test.cluster.machines.keys().next().cloned(),
-    ));
+    let first = test.cluster.machines.keys().next().cloned();
+    test.cluster.apply(RecordChange::Leader(first));
     test.line("checks-needs");
     test.line("plan");
     let targets = test.cluster.targets.clone().into_iter();

@@ -125,17 +125,21 @@ pub(crate) fn describe_lack(cluster: &Cluster, id: &MachineId, subject: &Subject
 }
 
 /// The units that count as ready, although the front is known not to reach them.
-pub fn silent_backends(cluster: &Cluster, now: Duration) -> BTreeSet<UnitName> {
+pub fn silent_backends(
+    cluster: &Cluster,
+    is_selected: &dyn Fn(&UnitName) -> bool,
+    now: Duration,
+) -> BTreeSet<UnitName> {
     let is_silent = |probe: &EndpointProbe<'_>| {
         let own = cluster.condition(&probe.copy.machine.id, &probe.subject);
         judge_endpoint(cluster, probe, now)
             .is_some_and(|problem| problem.is_fault() || own.is_some_and(|own| own.is_false()))
     };
-    let probes = Probes::new(cluster);
+    let probes = Probes::around(cluster, is_selected);
     let silent = probes
         .endpoints()
         .into_iter()
-        .filter(|probe| probe.is_backend && is_silent(probe));
+        .filter(|probe| probe.is_backend && is_selected(probe.copy.unit) && is_silent(probe));
     silent.map(|probe| probe.copy.unit.clone()).collect()
 }
 

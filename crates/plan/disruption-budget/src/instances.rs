@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
-use std::ops::Bound;
 use std::time::Duration;
 
 use model::deployment::{Content, DeployedUnit, GroupState};
@@ -105,17 +104,22 @@ impl<'a> Instances<'a> {
     /// Returns the instances of a service in reverse order of name. Operations go through a service
     /// in order of name, so the last instance is most likely ready.
     fn of_service(self, service: &UnitName) -> impl Iterator<Item = Instance<'a>> + use<'a> {
-        let (first, end) = if service.is_template() {
-            // `A` follows `@` in ASCII, so the range from `web@` to `webA` has all instances
-            (
-                format!("{}@", service.prefix()),
-                format!("{}A", service.prefix()),
-            )
+        let start = if service.is_template() {
+            format!("{}@", service.prefix())
         } else {
-            (service.to_string(), service.to_string())
+            service.to_string()
         };
-        let range = (Bound::Included(&*first), Bound::Included(&*end));
-        let units = self.cluster.units.range::<str, _>(range).rev();
+        // without a template, only the first of these units is meant
+        let is_meant = {
+            let service = service.clone();
+            move |name: &UnitName| service.is_template() || *name == service
+        };
+        let units = self
+            .cluster
+            .units
+            .with_prefix(&start)
+            .rev()
+            .filter(move |(name, _)| is_meant(name));
         let unit_type = service.unit_type();
         units
             .map(|(_, unit)| unit)

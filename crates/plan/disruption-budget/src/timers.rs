@@ -53,6 +53,29 @@ impl<K: Ord> Timers<K> {
         time <= self.now
     }
 
+    /// Sets the timers aside that this plan has asked for so far, and returns them.
+    pub fn take_running(&mut self) -> Timers<K> {
+        Timers {
+            running: std::mem::take(&mut self.running),
+            next_limit: self.next_limit.take(),
+            ..Timers::default()
+        }
+    }
+
+    /// Takes timers back that this plan has asked for.
+    pub fn keep_running(&mut self, mut taken: Timers<K>) {
+        if taken.running.len() > self.running.len() {
+            std::mem::swap(&mut self.running, &mut taken.running);
+        }
+        self.running.extend(taken.running);
+        self.next_limit = self.next_limit.into_iter().chain(taken.next_limit).min();
+    }
+
+    /// Takes timers of an earlier plan back. They continue if this plan asks for them.
+    pub fn resume(&mut self, taken: Timers<K>) {
+        self.earlier.extend(taken.running);
+    }
+
     /// When the next timer of this plan reaches its limit.
     pub fn next_limit(&self) -> Option<Duration> {
         self.next_limit

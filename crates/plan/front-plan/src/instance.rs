@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use model::condition::{Cause, Conditions, Subject};
 use model::content::Digest;
 use model::endpoints::Availability;
 use model::names::{Target, machine_addresses};
@@ -52,16 +51,6 @@ impl Instance {
             })
         });
         instances.collect()
-    }
-
-    /// Puts the instance in reserve if its own machine has found that it ignores requests. Other
-    /// machines may see only that its port is open.
-    pub(crate) fn note_own_checks(&mut self, conditions: &Conditions) {
-        let is_ignoring = conditions.iter().any(|(subject, condition)| {
-            matches!(subject, Subject::Site(site) if self.endpoints().any(|own| own == site.address))
-                && condition.cause() == Cause::Unanswered
-        });
-        self.is_reserve |= is_ignoring;
     }
 
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {

@@ -140,6 +140,14 @@ impl Sites {
 impl Front {
     /// Joins the records of the front and those of the cluster.
     pub fn new(records: Records, cluster: &Cluster) -> Front {
+        Front::with_active_domains(records, cluster).0
+    }
+
+    /// As [`new`](Self::new). Also returns the DNS names of the domains that are not stopped.
+    pub(crate) fn with_active_domains(
+        records: Records,
+        cluster: &Cluster,
+    ) -> (Front, BTreeSet<String>) {
         let settings = records.settings.clone().unwrap_or_default();
         let constraint = Expression::parse(&settings.machines).ok();
         let (machines, others) = cluster.machines.keys().cloned().partition(|id| {
@@ -158,8 +166,9 @@ impl Front {
             let unit = cluster.units.get(*name);
             !name.is_template() && unit.is_some_and(|unit| unit.desired == DesiredState::Launched)
         };
-        let is_stopped = !domains.is_empty() && !domains.values().flatten().any(is_launched);
+        let (has_domains, mut active) = (!domains.is_empty(), BTreeSet::new());
         for (domain, units) in domains {
+            active.extend(units.iter().any(is_launched).then(|| domain.dns_name()));
             // the first unit that asks for a routing other than the default decides
             let custom = units
                 .iter()
@@ -181,18 +190,20 @@ impl Front {
             .unwrap_or_default();
         let instances = current_instances(cluster, epoch);
         // a socket starts its service without a launch
-        let is_idle = is_stopped && instances.iter().all(|instance| instance.is_reserve);
-        Front {
+        let serving = instances.iter().filter(|instance| !instance.is_reserve);
+        active.extend(serving.map(|instance| instance.domain.clone()));
+        let front = Front {
             instances,
             epoch,
             routing,
-            is_idle,
+            is_idle: has_domains && active.is_empty(),
             machines,
             others,
             records,
             settings,
             hosts,
-        }
+        };
+        (front, active)
     }
 
     /// Whether a domain has an instance that takes requests.
@@ -303,7 +314,7 @@ impl Front {
 /// for that unit's domains: the front prefers other instances to them.
 fn current_instances(cluster: &Cluster, epoch: u64) -> Vec<Instance> {
     let copies = cluster.copies();
-    let taken_over = taken_over(&copies);
+    let (taken_over, mut unanswered) = (taken_over(&copies), BTreeMap::new());
     copies
         .into_iter()
         .filter(|copy| copy.machine.min_epoch >= epoch)
@@ -315,9 +326,11 @@ fn current_instances(cluster: &Cluster, epoch: u64) -> Vec<Instance> {
                 instance.is_reserve |= taken_over.iter().any(|(domain, owner)| {
                     *domain == instance.domain && belongs_to(cluster, copy.unit, owner)
                 });
-                if let Some(conditions) = cluster.conditions.get(&copy.machine.id) {
-                    instance.note_own_checks(conditions);
-                }
+                // its own machine has found that it ignores requests; others may see only an open port
+                let silent = unanswered.entry(&copy.machine.id);
+                let silent = silent.or_insert_with(|| cluster.unanswered_sites(&copy.machine.id));
+                let is_silent = instance.endpoints().any(|own| silent.contains(&own));
+                instance.is_reserve |= is_silent;
             }
             instances
         })

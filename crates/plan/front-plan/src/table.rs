@@ -4,13 +4,13 @@
 //!
 //! The *seal* is the entry that marks the table as complete and current.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::condition::Subject;
+use api_types::v2::FrontSettings;
 use model::domain::Domain;
-use model::requirements::{DOMAIN, SECTION};
+use model::endpoints::{Affected, InstanceIndex};
 use model::routing::Routing;
-use model::{Cluster, MachineId, RecordChange};
+use model::{ChangeSet, Cluster, MachineId, SharedMap};
 use serde::{Deserialize, Serialize};
 
 use crate::routes::Instance;
@@ -26,7 +26,7 @@ const IDLE: &str = "site/@idle";
 const MACHINES: &str = "machine/";
 
 /// The entries by name.
-pub type Table = BTreeMap<String, Entry>;
+pub type Table = SharedMap<String, Entry>;
 
 /// The record `front/<name>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,23 +47,126 @@ pub fn name_of(machine: &MachineId) -> String {
     format!("{MACHINES}{machine}")
 }
 
-/// Whether [`Front::new`] may read a record.
-pub fn depends_on(change: &RecordChange) -> bool {
-    use RecordChange::{Condition, File, Machine, Metadata, ScheduleHeader, Unit, UnitState};
-    match change {
-        File(_, Some(record)) => record.file.values(SECTION, DOMAIN).next().is_some(),
-        Condition(_, subject, _) => matches!(subject, Subject::Site(_)),
-        other => matches!(
-            other,
-            File(..) | Machine(..) | Metadata(..) | ScheduleHeader(..) | Unit(..) | UnitState(..)
-        ),
+/// The table, as it follows from the records. The work for an update follows the change.
+pub struct DerivedTable {
+    index: InstanceIndex,
+    /// The settings that the entries about machines follow from.
+    settings: Option<FrontSettings>,
+    /// The DNS names of all domains, and of those that are not stopped.
+    domains: BTreeSet<String>,
+    active: BTreeSet<String>,
+    entries: Table,
+}
+
+impl Default for DerivedTable {
+    fn default() -> Self {
+        DerivedTable {
+            index: InstanceIndex::new(|_, unit| {
+                let domains = unit.into_iter().flat_map(|unit| &unit.domains);
+                domains.map(Domain::dns_name).collect()
+            }),
+            settings: None,
+            domains: BTreeSet::new(),
+            active: BTreeSet::new(),
+            entries: Table::default(),
+        }
     }
+}
+
+impl DerivedTable {
+    /// The entries of the complete table. They stay [the same](SharedMap::is_same) through an update
+    /// that changes none.
+    pub fn entries(&self) -> &Table {
+        &self.entries
+    }
+
+    /// Returns the records that decide about the domains of a set. `cluster` must be that of the latest
+    /// update.
+    pub fn excerpt_for_set(&self, cluster: &Cluster, set: &str) -> Cluster {
+        let members = cluster
+            .units
+            .values()
+            .filter(|unit| unit.set.as_deref() == Some(set));
+        self.index
+            .excerpt_around(cluster, members.map(|unit| &unit.name))
+    }
+
+    /// Takes in the settings of the front, and the changes since the previous update.
+    pub fn update(
+        &mut self,
+        settings: Option<&FrontSettings>,
+        cluster: &Cluster,
+        changes: &ChangeSet,
+    ) {
+        let changes = if self.settings.as_ref() == settings {
+            changes
+        } else {
+            &ChangeSet::All
+        };
+        self.settings = settings.cloned();
+        match self.index.update(cluster, changes) {
+            Affected::Nothing => return,
+            Affected::All => {
+                let (table, active) = self.derive(cluster);
+                self.domains = domains_in(&table).collect();
+                self.active = active;
+                self.replace("", &table);
+            }
+            Affected::Names(domains, excerpt) => {
+                let (table, active) = self.derive(&excerpt);
+                for domain in domains {
+                    let name = format!("{SITES}{domain}");
+                    self.replace(&name, &table);
+                    self.active.remove(&domain);
+                    self.active.extend(active.get(&domain).cloned());
+                    self.domains.remove(&domain);
+                    self.domains
+                        .extend(table.contains_key(&name).then_some(domain));
+                }
+            }
+        }
+        if !self.domains.is_empty() && self.active.is_empty() {
+            self.entries
+                .insert_if_changed(IDLE.to_owned(), Entry::Serves(false));
+        } else {
+            self.entries.remove(IDLE);
+        }
+    }
+
+    fn derive(&self, cluster: &Cluster) -> (Table, BTreeSet<String>) {
+        let records = Records {
+            settings: self.settings.clone(),
+            ..Records::default()
+        };
+        let (front, active) = Front::with_active_domains(records, cluster);
+        (front.table(), active)
+    }
+
+    /// Takes the entries whose names begin with `prefix` from another table.
+    fn replace(&mut self, prefix: &str, table: &Table) {
+        for (name, _) in self.entries.clone().with_prefix(prefix) {
+            if !table.contains_key(name) {
+                self.entries.remove(name);
+            }
+        }
+        for (name, entry) in table.with_prefix(prefix) {
+            self.entries.insert_if_changed(name.clone(), entry.clone());
+        }
+    }
+}
+
+/// The DNS names of the domains in a table.
+fn domains_in(table: &Table) -> impl Iterator<Item = String> {
+    let domains = table
+        .iter()
+        .filter(|(_, entry)| matches!(entry, Entry::Domain(..)));
+    domains.filter_map(|(name, _)| Some(name.strip_prefix(SITES)?.to_owned()))
 }
 
 impl Front {
     /// Returns all that this front has taken from the cluster's records.
     pub fn table(&self) -> Table {
-        let mut table = Table::from([(SEAL.to_owned(), Entry::Seal(self.epoch))]);
+        let mut table = Table::from_iter([(SEAL.to_owned(), Entry::Seal(self.epoch))]);
         for id in self.machines.iter().chain(&self.others) {
             table.insert(name_of(id), Entry::Serves(self.machines.contains(id)));
         }

@@ -55,13 +55,11 @@ impl World {
                 states.get_mut(machine).unwrap().withdrawn = true;
             }
             ["sleep", seconds] => self.now += Duration::from_secs(seconds.parse().unwrap()),
-            ["begin-epoch"] => {
-                _ = self
-                    .cluster
-                    .cluster
-                    .scheduled_epochs
-                    .insert(machine_id("a"), 1)
-            }
+            ["begin-epoch"] => self
+                .cluster
+                .cluster
+                .scheduled_epochs
+                .insert(machine_id("a"), 1),
             ["no-address", machine] => {
                 let machines = &mut self.cluster.cluster.machines;
                 machines.get_mut(machine).unwrap().address.clear();

@@ -26,6 +26,7 @@
 //! | `data` | when the set has stopped for a restore, and when a backup or a restore has failed |
 //! | `layout` | which units belong to a group, and which are loaded in advance |
 //! | `forward` | when a group begins, and when it has succeeded |
+//! | `dormant` | which groups need no check, because nothing about them has changed |
 //! | `hurry` | which groups begin early, because their server has a new password |
 //! | `canary` | what changes before a pause, and how it continues |
 //! | `handover` | which instance of a renamed template is replaced next |
@@ -40,6 +41,7 @@ mod cancel;
 mod converge;
 mod credentials;
 mod data;
+mod dormant;
 mod forward;
 mod handover;
 mod hurry;
@@ -56,6 +58,7 @@ use model::Cluster;
 use model::deployment::DeploymentStep;
 
 use crate::observe::{Memory, Observer};
+use dormant::Dormant;
 use layout::Layout;
 use run::Run;
 use scheduler::PlanContext;
@@ -70,7 +73,9 @@ const RECORDING_LIMIT: Duration = Duration::from_secs(600);
 #[derive(Debug, Default)]
 pub struct DeploymentPlanner {
     /// The contents of the deployments in progress, by id.
-    layouts: BTreeMap<Arc<str>, Layout>,
+    layouts: BTreeMap<Arc<str>, (Layout, Dormant)>,
+    /// The records of the previous plan.
+    previous: Cluster,
     memory: Memory,
     /// Since when each content has belonged to no set.
     unrecorded: BTreeMap<Arc<str>, Duration>,
@@ -90,25 +95,48 @@ pub struct DeploymentPlan {
 impl DeploymentPlanner {
     /// Plans the next steps.
     pub fn plan(&mut self, cluster: &Cluster, context: &PlanContext) -> DeploymentPlan {
-        let mut previous = std::mem::take(&mut self.layouts);
+        let previous = std::mem::replace(&mut self.previous, cluster.clone());
+        let mut known = std::mem::take(&mut self.layouts);
         let mut observer = Observer::new(cluster, context, &mut self.memory);
+        let sets = cluster.sets.iter();
+        let active =
+            Vec::from_iter(sets.filter_map(|(set, record)| Some((set, record, record.active()?))));
+        let has_dormant = known.values().any(|(_, dormant)| !dormant.is_empty());
+        let changed = has_dormant
+            .then(|| dormant::changed_names(&previous, cluster))
+            .flatten();
+        for (_, _, deployment) in &active {
+            if let Some((layout, mut dormant)) = known.remove(&deployment.id) {
+                dormant.wake(&mut observer, (deployment, &layout), changed.as_ref());
+                self.layouts
+                    .insert(Arc::clone(&deployment.id), (layout, dormant));
+            }
+        }
+        for (_, dormant) in known.into_values() {
+            dormant.wake_all(&mut observer);
+        }
         let mut steps = Vec::new();
-        for (set, record) in &cluster.sets {
-            let Some(deployment) = record.active() else {
-                continue;
-            };
-            let known = previous.remove(&deployment.id);
-            let Some(layout) = known.or_else(|| Layout::new(cluster, deployment)) else {
+        for (set, record, deployment) in active {
+            let new = || Some((Layout::new(cluster, deployment)?, Dormant::default()));
+            let Some((layout, mut dormant)) = self.layouts.remove(&deployment.id).or_else(new)
+            else {
                 let reason = "the cluster's store has lost a part of it";
                 steps.extend(cancel_deployment(set, record, reason, context.now));
                 continue;
             };
-            steps.extend(Run::new(set, deployment, &layout, &mut observer).step(record));
-            self.layouts.insert(Arc::clone(&deployment.id), layout);
+            steps.extend(
+                Run::new(set, deployment, &layout, &mut dormant, &mut observer).step(record),
+            );
+            self.layouts
+                .insert(Arc::clone(&deployment.id), (layout, dormant));
         }
+        let dormant = self
+            .layouts
+            .values()
+            .filter_map(|(_, dormant)| dormant.next_limit());
         DeploymentPlan {
             steps,
-            replan_at: observer.finish(),
+            replan_at: dormant.chain(observer.finish()).min(),
             abandoned: self.abandoned(cluster, context.now),
         }
     }

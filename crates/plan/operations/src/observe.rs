@@ -6,7 +6,7 @@
 pub(crate) mod condition;
 mod health;
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -31,12 +31,29 @@ const HOLDER_LIMIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     waits: Timers<(UnitName, Wait)>,
-    /// Two timers for each attempt. The key with a condition measures the time in that condition.
-    /// The key with `None` measures how long a machine has been working on the attempt.
-    attempts: Timers<(Attempt, Option<Condition>)>,
+    attempts: Attempts,
     turns: Turns,
     /// The version that served a domain when a deployment stopped its unit.
     served_before: BTreeMap<Domain, Hash>,
+}
+
+/// Two timers for each attempt. The key with a condition measures the time in that condition. The key
+/// with `None` measures how long a machine has been working on the attempt.
+type Attempts = Timers<(Attempt, Option<Condition>)>;
+
+/// Timers that keep their time although no plan asks for them.
+#[derive(Debug)]
+pub(crate) struct Suspended(Timers<(UnitName, Wait)>, Attempts);
+
+impl Suspended {
+    /// When the first of them reaches its limit.
+    pub(crate) fn next_limit(&self) -> Option<Duration> {
+        self.0
+            .next_limit()
+            .into_iter()
+            .chain(self.1.next_limit())
+            .min()
+    }
 }
 
 /// A target with its version, and the serial number of its order.
@@ -69,6 +86,8 @@ pub(crate) struct Observer<'c> {
     memory: &'c mut Memory,
     explainer: OnceCell<Explainer>,
     backends: OnceCell<Backends>,
+    /// How often either of those two was needed.
+    wide_looks: Cell<usize>,
 }
 
 impl<'c> Observer<'c> {
@@ -86,6 +105,7 @@ impl<'c> Observer<'c> {
             memory,
             explainer: OnceCell::new(),
             backends: OnceCell::new(),
+            wide_looks: Cell::new(0),
         }
     }
 
@@ -334,7 +354,38 @@ impl<'c> Observer<'c> {
         self.memory.waits.has_reached((unit.clone(), wait), limit)
     }
 
+    fn backends(&self) -> &Backends {
+        self.wide_looks.update(|count| count + 1);
+        self.backends.get_or_init(|| Backends::new(self.cluster))
+    }
+
+    /// How often this plan has asked the scheduler or the fronts, whose answers depend on all records.
+    pub(crate) fn wide_looks(&self) -> usize {
+        self.wide_looks.get()
+    }
+
+    /// Sets the timers aside that this plan has asked for so far.
+    pub(crate) fn suspend(&mut self) -> Suspended {
+        Suspended(
+            self.memory.waits.take_running(),
+            self.memory.attempts.take_running(),
+        )
+    }
+
+    /// Takes timers back that this plan has asked for.
+    pub(crate) fn keep(&mut self, Suspended(waits, attempts): Suspended) {
+        self.memory.waits.keep_running(waits);
+        self.memory.attempts.keep_running(attempts);
+    }
+
+    /// Takes timers of an earlier plan back. They continue if this plan asks for them.
+    pub(crate) fn resume(&mut self, Suspended(waits, attempts): Suspended) {
+        self.memory.waits.resume(waits);
+        self.memory.attempts.resume(attempts);
+    }
+
     pub(crate) fn explainer(&self) -> &Explainer {
+        self.wide_looks.update(|count| count + 1);
         self.explainer
             .get_or_init(|| Explainer::new(self.cluster, self.context))
     }

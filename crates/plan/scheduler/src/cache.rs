@@ -168,6 +168,7 @@ impl Cache {
                 ChangedItem::UnitState(name, _) => {
                     reported.extend(self.snapshot.units.find(name.as_str()));
                 }
+                ChangedItem::Site(_) => {}
             }
         }
         for id in machines {

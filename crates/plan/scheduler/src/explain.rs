@@ -151,11 +151,7 @@ impl Explainer {
         machines: impl IntoIterator<Item = &'a MachineId>,
         choices: usize,
     ) -> Vec<Failover> {
-        let mut copy = None;
-        let of_machine = |id| {
-            let copy = copy.get_or_insert_with(|| cluster.clone());
-            self.cache.forecast(copy, &self.context, id, choices)
-        };
+        let of_machine = |id| self.cache.forecast(cluster, &self.context, id, choices);
         machines.into_iter().flat_map(of_machine).collect()
     }
 

@@ -61,14 +61,14 @@ enum Placement {
 }
 
 impl Cache {
-    /// Plans the failure of the machine `id`, and then takes the plan back. `copy` must equal the
-    /// records of the latest pass, and is restored before the function returns.
+    /// Plans the failure of the machine `id`, and then takes the plan back. `cluster` must equal the
+    /// records of the latest pass.
     ///
     /// [`FailoverOutcome::Moves`] lists up to `choices` machines. For units with replicated
     /// volumes, it lists all suitable machines with replicas.
     pub(crate) fn forecast(
         &mut self,
-        copy: &mut Cluster,
+        cluster: &Cluster,
         context: &PlanContext,
         id: &MachineId,
         choices: usize,
@@ -77,22 +77,18 @@ impl Cache {
             return Vec::new();
         };
         let units = Vec::from_iter(self.placements.units_on(from));
-        let Some(machine) = copy.machines.remove(id) else {
+        let mut without = cluster.clone();
+        if without.machines.remove(id).is_none() {
             return Vec::new();
-        };
+        }
         let changes = ChangeSet::Items(vec![ChangedItem::Machine(id.clone())]);
         // date the loss far back, so that waits such as `MoveDelaySec=` are over
-        let earlier_loss = copy
+        without
             .lost_machines
             .insert(id.clone(), LostMachine::long_ago());
-        let decisions = self.decide(copy, &changes, context, &units, from);
-        // put the machine back, first into the records and then into the cache
-        copy.machines.insert(id.clone(), machine);
-        match earlier_loss {
-            Some(loss) => copy.lost_machines.insert(id.clone(), loss),
-            None => copy.lost_machines.remove(id),
-        };
-        self.retain_only(copy, &changes, context);
+        let decisions = self.decide(&without, &changes, context, &units, from);
+        // put the machine back into the cache
+        self.retain_only(cluster, &changes, context);
         if units.is_empty() {
             return Vec::new();
         }

@@ -57,7 +57,7 @@ pub use plan::{Plan, PlanContext};
 pub use planner::Planner;
 pub use recall::recall;
 pub use recover::{Noticed, Recovery, recover};
-pub use simulate::{Hypothesis, simulate};
+pub use simulate::{Hypothesis, Simulator, simulate};
 pub use snapshot::{Retention, retention};
 pub use supersede::{Supersession, supersede};
 

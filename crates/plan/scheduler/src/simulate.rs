@@ -23,6 +23,58 @@ pub enum Hypothesis {
     Submitted(UnitName, UnitFile, DesiredState),
 }
 
+/// Tells how the leader would carry out one proposal after the other. The work for each follows the
+/// proposal and the changes since the previous one, not the size of the cluster.
+pub struct Simulator {
+    planner: Planner,
+    /// Where the records of the next plan may differ from what the planner has seen last.
+    unseen: ChangeSet,
+}
+
+impl Default for Simulator {
+    fn default() -> Self {
+        let mut planner = Planner::default();
+        planner.ignores_budget = true;
+        Simulator {
+            planner,
+            unseen: ChangeSet::All,
+        }
+    }
+}
+
+impl Simulator {
+    /// Notes what has changed in the real records since the previous proposal.
+    pub fn note(&mut self, changes: ChangeSet) {
+        self.unseen.merge(changes);
+    }
+
+    /// Returns the records as they are when the leader has done all that they ask for. `proposed`
+    /// are the items in which `cluster` differs from the real records.
+    pub fn settled(
+        &mut self,
+        mut cluster: Cluster,
+        proposed: &ChangeSet,
+        context: &PlanContext,
+    ) -> Cluster {
+        self.note(proposed.clone());
+        let plan = self.plan(&cluster, context);
+        // neither the proposal nor the plan is carried out, so the next plan reads their records again
+        self.note(proposed.clone());
+        for record in plan.changes.iter().flat_map(Change::record_changes) {
+            cluster.apply_tracked(record, &mut self.unseen);
+        }
+        cluster
+    }
+
+    fn plan(&mut self, cluster: &Cluster, context: &PlanContext) -> Plan {
+        // after a panic, the next plan begins from nothing
+        let unseen = std::mem::replace(&mut self.unseen, ChangeSet::All);
+        let plan = self.planner.plan(cluster, &unseen, context);
+        self.unseen = ChangeSet::default();
+        plan
+    }
+}
+
 /// Applies the hypotheses to a copy of the cluster, and plans that. Returns both.
 pub fn simulate(
     cluster: &Cluster,
@@ -35,9 +87,7 @@ pub fn simulate(
             simulated.apply(change);
         }
     }
-    let mut planner = Planner::default();
-    planner.ignores_budget = true;
-    let mut plan = planner.plan(&simulated, &ChangeSet::All, context);
+    let mut plan = Simulator::default().plan(&simulated, context);
     for hypothesis in hypotheses {
         if let Hypothesis::Lost(id) = hypothesis {
             end_global_units(cluster, id, &mut plan.changes);

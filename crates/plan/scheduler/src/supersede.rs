@@ -209,13 +209,16 @@ impl AbsentBoot<'_> {
     fn has_ready_holder(&self, ip: IpAddr) -> bool {
         let claim = address_service(ip).and_then(|service| self.cluster.claims.get(&service));
         let schedule = claim.and_then(|claim| self.cluster.schedule.get(&claim.machine));
-        schedule.into_iter().flat_map(BTreeMap::keys).any(|unit| {
-            let mut addresses = self
-                .requirements(unit)
-                .into_iter()
-                .flat_map(|it| &it.addresses);
-            addresses.any(|address| address.ip() == ip) && self.is_ready_on_target(unit)
-        })
+        schedule
+            .into_iter()
+            .flat_map(|units| units.keys())
+            .any(|unit| {
+                let mut addresses = self
+                    .requirements(unit)
+                    .into_iter()
+                    .flat_map(|it| &it.addresses);
+                addresses.any(|address| address.ip() == ip) && self.is_ready_on_target(unit)
+            })
     }
 
     /// Returns the addresses of the machine at which a listening socket takes connections.

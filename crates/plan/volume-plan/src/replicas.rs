@@ -63,7 +63,7 @@ impl ReplicaNeeds<'_> {
             BTreeMap::from_iter(record.replicas.difference(&self.removed).map(|id| (id, "")));
         let suitable = cluster.machines.values().filter(is_suitable);
         zones.extend(suitable.map(|machine| (&machine.id, &*machine.zone)));
-        let others = records.all.values().filter(|other| !other.ended);
+        let others = || records.all.values().filter(|other| !other.ended);
         let has_no_room = |id| {
             records
                 .shortfall(name, id, record.size.unwrap_or(0))
@@ -93,10 +93,7 @@ impl ReplicaNeeds<'_> {
                 }
                 true => ReplicaStage::Chosen,
             },
-            load: others
-                .clone()
-                .filter(|other| other.replicas.contains(id))
-                .count(),
+            load: others().filter(|other| other.replicas.contains(id)).count(),
         });
         let holder = cluster.machines.get(&record.machine);
         Some(choose_replicas(

@@ -4,7 +4,6 @@
 //! the same number. `2*` is a generation that 1.3.0 has begun, and `?` a state without a label.
 #![allow(clippy::unwrap_used)]
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use model::volume::{
@@ -59,16 +58,15 @@ fn state(text: &str) -> Option<State> {
 
 impl Player {
     fn record(&mut self) -> &mut VolumeRecord {
-        let entry = Arc::make_mut(&mut self.cluster.volumes.all).entry(name());
-        entry.or_insert_with(|| VolumeRecord::new(id("a"), 1, 1))
+        let all = &mut self.cluster.volumes.all;
+        if !all.contains_key(&name()) {
+            all.insert(name(), VolumeRecord::new(id("a"), 1, 1));
+        }
+        all.get_mut(&name()).unwrap()
     }
 
     fn inventory(&mut self, machine: &str) -> &mut Inventory {
-        Arc::make_mut(
-            Arc::make_mut(&mut self.cluster.volumes.inventories)
-                .entry(id(machine))
-                .or_default(),
-        )
+        self.cluster.volumes.inventories.or_default(id(machine))
     }
 
     fn entry(&mut self, machine: &str) -> &mut InventoryEntry {

@@ -20,19 +20,20 @@ use file_store::Contents;
 use members::ClusterHandle;
 use members::fencing::FenceAgent;
 use meter::Meter;
-use model::MachineId;
-use records::{MemberRecord, RecordKind, Registry, UnitSnapshot};
-use scheduler::PlanContext;
+use model::{Cluster, MachineId};
+use records::{Feed, MemberRecord, Mirror, RecordKind, Registry, UnitSnapshot};
+use scheduler::{PlanContext, Simulator};
 use systemd::Tools;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 
 use super::error::ApiError;
-use super::mirror::{MirrorClosed, MirrorHandle, SharedMirror};
+use super::on_demand::OnDemand;
 use super::page_cache::PageCache;
 use super::snapshot::Snapshot;
+use crate::clock;
 use crate::metrics::{Page, RequestMetrics};
 use flawless_units::FlawlessUnits;
 use member_reports::Reports;
@@ -43,7 +44,7 @@ use restart_compat::RestartCompat;
 pub(crate) struct LoadState {
     pub(crate) meter: std::sync::Mutex<Meter>,
     /// The latest summary of the whole cluster, and when it was collected.
-    pub(crate) summary: tokio::sync::Mutex<Option<(Instant, v2::Load)>>,
+    pub(crate) summary: Mutex<Option<(Instant, v2::Load)>>,
 }
 
 /// What is wrong with an external etcd, and what to do about it.
@@ -57,13 +58,15 @@ pub struct EtcdProblems {
     pub needed_servers: Vec<String>,
 }
 
-/// How long a read may take before the registry is asked whether it answers.
+/// How long a read may take before the registry is asked whether it answers, and the time until
+/// it is asked again.
 const CHECK_DELAY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long the mirror may take to receive a change.
+/// How long a question waits for the latest changes. It is then answered without them.
 const MAX_LAG: Duration = Duration::from_millis(100);
 
-/// How long a request waits for a busy mirror. Reading the records instead would add to the load.
+/// How long a list waits for a busy mirror. Reading the records instead would add to the load.
 const MAX_CATCH_UP: Duration = Duration::from_secs(1);
 
 /// How many pages of metrics are built at a time.
@@ -73,7 +76,13 @@ const MAX_SCRAPES: usize = 4;
 #[derive(Clone)]
 pub struct Api {
     pub(super) registry: Registry,
-    pub(super) mirror: SharedMirror,
+    /// Keeps the mirror running between requests.
+    feed: Arc<OnDemand<Feed>>,
+    snapshot: Arc<OnDemand<Mutex<Snapshot>>>,
+    /// The scheduler's cache with which changes are judged, and the records that it has seen last.
+    simulator: Arc<OnDemand<parking_lot::Mutex<(Simulator, Mirror)>>>,
+    /// The threshold of mass-failure protection.
+    brake_percent: u32,
     /// Default number of items on a page of a list.
     pub(super) page_size: u16,
     pub(super) is_connected: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -131,7 +140,10 @@ impl Api {
         closing: CancellationToken,
     ) -> Self {
         Api {
-            mirror: SharedMirror::new(registry.clone(), closing.clone()),
+            feed: OnDemand::new(&closing),
+            snapshot: OnDemand::new(&closing),
+            simulator: OnDemand::new(&closing),
+            brake_percent: PlanContext::default().brake_percent,
             registry,
             page_size,
             is_connected: Arc::new(is_connected),
@@ -165,7 +177,7 @@ impl Api {
 
     /// Sets the threshold of mass-failure protection. Simulations must use the engine's value.
     pub fn with_brake_percent(mut self, percent: u32) -> Self {
-        self.mirror.brake_percent = percent;
+        self.brake_percent = percent;
         self
     }
 
@@ -278,13 +290,18 @@ impl Api {
     /// Waits for a read, which may take long. If the registry does not answer meanwhile, the client
     /// gets a 503 early.
     pub(super) async fn wait_for<T>(&self, read: impl Future<Output = T>) -> Result<T, ApiError> {
-        let check = async {
+        let failure = async {
             sleep(CHECK_DELAY).await;
-            self.check_registry().await
+            loop {
+                if let Err(error) = self.check_registry().await {
+                    return error;
+                }
+                sleep(CHECK_INTERVAL).await;
+            }
         };
         tokio::select! {
             result = read => Ok(result),
-            Err(error) = check => Err(error),
+            error = failure => Err(error),
         }
     }
 
@@ -300,10 +317,7 @@ impl Api {
     }
 
     /// Reads all records of these kinds at one revision.
-    pub(super) async fn read_records(
-        &self,
-        kinds: &[RecordKind],
-    ) -> Result<model::Cluster, ApiError> {
+    pub(super) async fn read_records(&self, kinds: &[RecordKind]) -> Result<Cluster, ApiError> {
         self.wait_for(self.registry.snapshot(kinds))
             .await?
             .map_err(|error| ApiError::registry("reading the registry", &error))
@@ -316,61 +330,89 @@ impl Api {
             .map_err(|error| ApiError::registry("reading units", &error))
     }
 
-    /// Builds a list from the [current records](Self::current_records) of these kinds.
+    /// Builds a list from the records of these kinds. The mirror has them if it runs, but a list is no
+    /// reason to start it.
     pub(super) async fn list<T>(
         &self,
         kinds: &[RecordKind],
-        build: fn(&model::Cluster) -> Vec<T>,
+        build: fn(&Cluster) -> Vec<T>,
     ) -> Result<Vec<T>, ApiError> {
-        Ok(build(&*self.current_records(kinds).await?))
-    }
-
-    /// Returns the cluster with at least the records of these kinds.
-    ///
-    /// The shared mirror answers if it runs and is as new as the registry; otherwise the records
-    /// are read.
-    pub(super) async fn current_records(
-        &self,
-        kinds: &[RecordKind],
-    ) -> Result<Arc<model::Cluster>, ApiError> {
-        if let Some(mut mirror) = self.mirror.get_if_synced() {
+        if let Some(feed) = self.registry.running_feed() {
             let revision = self.check_registry().await?;
-            if !self.registry.is_external() {
-                _ = timeout(MAX_CATCH_UP, mirror.catch_up(revision)).await;
-            }
-            if let Ok(cluster) = mirror.query(|snapshot| snapshot.share()).await
-                && cluster.revision >= revision
+            if timeout(MAX_CATCH_UP, feed.catch_up(Some(revision)))
+                .await
+                .is_ok()
             {
-                return Ok(cluster);
+                return Ok(build(&feed.cluster()));
             }
         }
-        self.read_records(kinds).await.map(Arc::new)
+        Ok(build(&self.read_records(kinds).await?))
     }
 
-    /// Returns the shared mirror, when it has the changes from before the request.
-    pub(super) async fn current_mirror(&self) -> Result<MirrorHandle, ApiError> {
-        let revision = self.check_registry().await?;
-        let mut mirror = self.mirror.get();
-        // in an external etcd, the revision also counts changes to other keys
-        let _ = timeout(MAX_LAG, mirror.catch_up(revision)).await;
-        Ok(mirror)
+    /// Returns the feed of the mirror, which may have no records yet.
+    pub(super) fn feed(&self) -> Arc<Feed> {
+        self.feed.get(|| self.registry.feed())
     }
 
-    /// Evaluates `query` on the [current mirror](Self::current_mirror).
-    pub(super) async fn query<T: Send + 'static>(
+    /// Returns all records, with every change from before the request.
+    pub(super) async fn current_records(&self) -> Result<Arc<Cluster>, ApiError> {
+        let (revision, feed) = (self.check_registry().await?, self.feed());
+        self.wait_for_mirror(feed.catch_up(Some(revision))).await?;
+        Ok(Arc::new(feed.cluster()))
+    }
+
+    /// Waits until the mirror has records, and a moment for the changes from before the request.
+    pub(super) async fn recent_feed(&self) -> Result<Arc<Feed>, ApiError> {
+        let (revision, feed) = (self.check_registry().await?, self.feed());
+        _ = timeout(MAX_LAG, feed.catch_up(Some(revision))).await;
+        self.wait_for_mirror(feed.wait_for_revision(0)).await?;
+        Ok(feed)
+    }
+
+    /// As [`wait_for`](Self::wait_for), but fails when fleetd stops.
+    async fn wait_for_mirror(&self, wait: impl Future<Output = ()>) -> Result<(), ApiError> {
+        tokio::select! {
+            biased;
+            result = self.wait_for(wait) => result,
+            () = self.closing.cancelled() => Err(ApiError::not_connected()),
+        }
+    }
+
+    /// Evaluates `query` on the [recent records](Self::recent_feed).
+    pub(super) async fn query<T>(
         &self,
-        query: impl FnOnce(&mut Snapshot) -> T + Send + 'static,
+        query: impl FnOnce(&mut Snapshot) -> T,
     ) -> Result<T, ApiError> {
-        self.current_mirror()
-            .await?
-            .query(query)
-            .await
-            .map_err(|MirrorClosed| ApiError::not_connected())
+        self.recent_feed().await?;
+        Ok(self.look(query).await)
     }
 
-    /// Returns a copy of the cluster and the context to plan with, for work that takes long.
-    pub(super) async fn planner_input(&self) -> Result<(model::Cluster, PlanContext), ApiError> {
-        self.query(|snapshot| (snapshot.cluster().clone(), snapshot.plan_context()))
-            .await
+    /// Evaluates `query` on the latest snapshot, without asking the store for its revision.
+    pub(super) async fn look<T>(&self, query: impl FnOnce(&mut Snapshot) -> T) -> T {
+        let create = || Mutex::new(Snapshot::new(self.feed().reader(), self.plan_context()));
+        let shared = self.snapshot.get(create);
+        let mut snapshot = shared.lock().await;
+        snapshot.update();
+        query(&mut snapshot)
+    }
+
+    /// Returns the scheduler's cache for judging changes.
+    pub(super) fn simulator(&self) -> Arc<parking_lot::Mutex<(Simulator, Mirror)>> {
+        let create = || (Simulator::default(), self.feed().reader()).into();
+        self.simulator.get(create)
+    }
+
+    /// The planner's input besides the records.
+    pub(super) fn plan_context(&self) -> PlanContext {
+        PlanContext {
+            now: clock::unix_time(),
+            brake_percent: self.brake_percent,
+            ..PlanContext::default()
+        }
+    }
+
+    /// Returns the cluster and the context to plan with, for work that takes long.
+    pub(super) async fn planner_input(&self) -> Result<(Cluster, PlanContext), ApiError> {
+        Ok((self.recent_feed().await?.cluster(), self.plan_context()))
     }
 }

@@ -19,45 +19,18 @@ use api_types::warning::{
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use futures_util::future::join_all;
-use records::RecordKind;
-use scheduler::PlanContext;
 use tokio::time::timeout;
 
 use self::header::HeaderWarnings;
 use crate::error::ApiError;
 use crate::reach::Reach;
 use crate::rules::UnitRequest;
-use crate::{Api, clock, worker};
+use crate::{Api, worker};
 
 const USER_AGENT: &str = "user-agent";
 
 /// How long a machine may take to list the writers of a volume.
 const WRITERS_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The records that the scheduler and the admission checks read.
-const KINDS: &[RecordKind] = &[
-    RecordKind::Backups,
-    RecordKind::Checks,
-    RecordKind::Claims,
-    RecordKind::Conditions,
-    RecordKind::Cordons,
-    RecordKind::Destroyed,
-    RecordKind::Files,
-    RecordKind::ForgottenMachines,
-    RecordKind::Inventories,
-    RecordKind::Losses,
-    RecordKind::LostMachines,
-    RecordKind::Machines,
-    RecordKind::Metadata,
-    RecordKind::Reboot,
-    RecordKind::Replicas,
-    RecordKind::Rollouts,
-    RecordKind::Schedule,
-    RecordKind::States,
-    RecordKind::Targets,
-    RecordKind::Units,
-    RecordKind::Volumes,
-];
 
 /// Applies the policy for the caller of one request.
 #[derive(Clone)]
@@ -97,16 +70,16 @@ impl Judge {
         change: Change,
         mut findings: Vec<Finding>,
     ) -> Result<Vec<Warning>, ApiError> {
-        let change = Arc::new(change);
-        if !change.edits.is_empty() && !self.is_contained(Arc::clone(&change)).await? {
-            let cluster = self.api.current_records(KINDS).await?;
-            let context = PlanContext {
-                now: clock::unix_time(),
-                brake_percent: self.api.mirror.brake_percent,
-                ..PlanContext::default()
-            };
-            let judged =
-                worker::judge(move || admission::judge(&cluster, &change, &context)).await?;
+        if !change.edits.is_empty()
+            && !admission::is_contained(&*self.api.current_records().await?, &change)
+        {
+            let (simulator, context) = (self.api.simulator(), self.api.plan_context());
+            let judged = worker::judge(move || {
+                let (simulator, mirror) = &mut *simulator.lock();
+                simulator.note(mirror.update());
+                admission::judge(simulator, mirror.cluster(), &change, &context)
+            });
+            let judged = judged.await?;
             findings.extend(judged.findings);
             let closed = judged.closed_volumes.iter();
             let of_writers = join_all(closed.map(|volume| self.other_writers(volume))).await;
@@ -183,26 +156,6 @@ impl Judge {
             }
         }
         Ok(change)
-    }
-
-    /// Whether a change certainly gets neither a warning nor a refusal, so that the full check can
-    /// be skipped.
-    ///
-    /// The answer comes from the mirror, which may lag a moment. A strict or limited caller could
-    /// be refused, so for such a caller this returns false unless the mirror is up to date.
-    async fn is_contained(&self, change: Arc<Change>) -> Result<bool, ApiError> {
-        let can_refuse = self.policy.strict || self.reach.is_limited();
-        let revision = if can_refuse {
-            self.api.check_registry().await?
-        } else {
-            0
-        };
-        let mirror = self.api.mirror.get();
-        let answer = mirror.query(move |snapshot| {
-            let cluster = snapshot.cluster();
-            cluster.revision >= revision && admission::is_contained(cluster, &change)
-        });
-        Ok(self.api.wait_for(answer).await?.unwrap_or(false))
     }
 }
 

@@ -18,7 +18,7 @@ mod json;
 mod judge;
 mod machine_addresses;
 pub mod metrics;
-mod mirror;
+mod on_demand;
 mod page_cache;
 mod page_token;
 mod query;

@@ -41,25 +41,17 @@ impl PageToken {
         }
     }
 
-    pub(super) fn is_first(self) -> bool {
-        self.number == 1
-    }
-
-    /// Returns the page's items and the encoded token of the next page, which is empty for the last
-    /// one.
-    pub(super) fn page_of<T: Clone>(self, items: &[T]) -> (Vec<T>, String) {
+    /// Returns the page's items, and the next page unless this is the last one.
+    pub(super) fn page_of<T: Clone>(self, items: &[T]) -> (Vec<T>, Option<PageToken>) {
         let limit = usize::from(self.limit);
         let start = (usize::from(self.number) - 1) * limit;
         let has_more = items.len() > start + limit;
-        let next_token = match self.number.checked_add(1) {
-            Some(number) if has_more => PageToken { number, ..self }.encode(),
-            _ => String::new(),
-        };
+        let next_number = self.number.checked_add(1).filter(|_| has_more);
         let page = items.iter().skip(start).take(limit).cloned().collect();
-        (page, next_token)
+        (page, next_number.map(|number| PageToken { number, ..self }))
     }
 
-    fn encode(self) -> String {
+    pub(super) fn encode(self) -> String {
         BASE64.encode([self.limit.to_le_bytes(), self.number.to_le_bytes()].concat())
     }
 
@@ -128,7 +120,10 @@ mod tests {
     fn second_page_has_the_same_token_as_in_fleet_1_0() {
         let first = PageToken::from_query(&[], 100).unwrap();
         let (items, next_token) = first.page_of(&(0..250).collect::<Vec<_>>());
-        assert_eq!((items.len(), next_token.as_str()), (100, "ZAACAA=="));
+        assert_eq!(
+            (items.len(), next_token.unwrap().encode()),
+            (100, "ZAACAA==".to_owned())
+        );
     }
 
     #[test]
@@ -142,10 +137,8 @@ mod tests {
                 let (items, next_token) = page.page_of(&all);
                 assert!(!items.is_empty() || total == 0, "token for an empty page");
                 received.extend(items);
-                if next_token.is_empty() {
-                    break;
-                }
-                parameters = query(&[&next_token]);
+                let Some(next_token) = next_token else { break };
+                parameters = query(&[&next_token.encode()]);
             }
             assert_eq!(received, all);
         }
@@ -160,6 +153,7 @@ mod tests {
         };
         let all: Vec<i32> = (0..2500).collect();
         let (first_page, token) = page("1000", None).unwrap().page_of(&all);
+        let token = token.unwrap().encode();
         assert_eq!(first_page.len(), 1000);
         let (second_page, _) = page("1000", Some(&token)).unwrap().page_of(&all);
         assert_eq!((second_page[0], second_page.len()), (1000, 1000));

@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use members::{Caller, Client, ClientLimits, Clients, LimitReached, REFUSAL_TIMEOUT};
+use members::{Caller, Client, ClientLimits, Clients, ConnectionId, LimitReached, REFUSAL_TIMEOUT};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::Semaphore;
@@ -188,7 +188,9 @@ async fn serve_connection(
     service: ConnectionService,
     closing: CancellationToken,
 ) {
+    let id = ConnectionId::unique();
     let answer = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(id);
         request.extensions_mut().insert(service.caller.clone());
         request.extensions_mut().insert(service.client.clone());
         if let Some(reached) = &service.refusal {

@@ -1,10 +1,9 @@
 //! A snapshot of the cluster that follows the registry, with the scheduler's explanations.
 //!
 //! The *mirror* is a copy of the records that a watch keeps up to date. The *explainer* is the
-//! scheduler's view of them. It is updated only when a request needs it.
+//! scheduler's view of them. It and the table of the front are updated only when a request needs them.
 
-use std::sync::Arc;
-
+use front_plan::table::DerivedTable;
 use model::ChangeSet;
 use model::Cluster;
 use records::Mirror;
@@ -13,44 +12,33 @@ use unitfile::UnitName;
 
 use crate::clock;
 
-/// Maximum number of changes to collect for the explainer. With more, it starts from scratch.
-const MAX_UNEXPLAINED: usize = 100_000;
-
 /// The current records, and which machine may run which unit.
 pub(super) struct Snapshot {
     mirror: Mirror,
     explainer: Explainer,
     /// Changes that the explainer has not processed yet.
     unexplained: ChangeSet,
-    brake_percent: u32,
+    front_table: DerivedTable,
+    /// Changes that the table of the front does not have yet.
+    untabled: ChangeSet,
+    context: PlanContext,
 }
 
 impl Snapshot {
-    pub(super) fn new(mirror: Mirror, brake_percent: u32) -> Self {
+    pub(super) fn new(mirror: Mirror, context: PlanContext) -> Self {
         Snapshot {
             mirror,
             explainer: Explainer::default(),
             unexplained: ChangeSet::All,
-            brake_percent,
+            front_table: DerivedTable::default(),
+            untabled: ChangeSet::All,
+            context,
         }
     }
 
     /// The records.
     pub(super) fn cluster(&self) -> &Cluster {
         self.mirror.cluster()
-    }
-
-    /// The records, for work that takes long.
-    pub(super) fn share(&self) -> Arc<Cluster> {
-        self.mirror.share()
-    }
-
-    /// If the snapshot is behind `revision`, asks the store for its present revision. A change to a
-    /// key outside of the watch would otherwise never advance the snapshot.
-    pub(super) fn request_revision(&self, revision: i64) {
-        if self.cluster().revision < revision {
-            self.mirror.request_progress();
-        }
     }
 
     /// The records with an up-to-date explainer. Costs as much as has changed since the last call.
@@ -60,6 +48,17 @@ impl Snapshot {
         self.explainer
             .update(self.mirror.cluster(), &changes, &context);
         (self.mirror.cluster(), &self.explainer)
+    }
+
+    /// The records with an up-to-date table of the front. Costs as much as has changed since the last call.
+    pub(super) fn front_table(
+        &mut self,
+        records: &front_plan::Records,
+    ) -> (&Cluster, &DerivedTable) {
+        let (cluster, changes) = (self.mirror.cluster(), std::mem::take(&mut self.untabled));
+        self.front_table
+            .update(records.settings.as_ref(), cluster, &changes);
+        (cluster, &self.front_table)
     }
 
     /// Returns the problems of the machines and of the selected units. `failures` is the number of
@@ -93,17 +92,14 @@ impl Snapshot {
     pub(super) fn plan_context(&self) -> PlanContext {
         PlanContext {
             now: clock::unix_time(),
-            brake_percent: self.brake_percent,
-            ..PlanContext::default()
+            ..self.context.clone()
         }
     }
 
-    /// Waits for the next change of the records and applies it. Cancel safe.
-    pub(super) async fn changed(&mut self) {
-        let changes = self.mirror.changed().await;
-        self.unexplained.merge(changes);
-        if self.unexplained.len() > MAX_UNEXPLAINED {
-            self.unexplained = ChangeSet::All;
-        }
+    /// Takes the latest records.
+    pub(super) fn update(&mut self) {
+        let changes = self.mirror.update();
+        self.untabled.merge_bounded(&changes);
+        self.unexplained.merge_bounded(&changes);
     }
 }

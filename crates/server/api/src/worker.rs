@@ -12,8 +12,8 @@ static DECODERS: Semaphore = Semaphore::const_new(2);
 /// Maximum number of plans that are computed for requests at a time. Each uses a whole processor.
 static PLANNERS: Semaphore = Semaphore::const_new(1);
 
-/// Maximum number of changes that are judged at a time. They do not wait for the plans of viewers.
-static JUDGES: Semaphore = Semaphore::const_new(2);
+/// Changes are judged one at a time, with one cache. They do not wait for the plans of viewers.
+static JUDGES: Semaphore = Semaphore::const_new(1);
 
 /// Maximum number of requests that measure units at a time.
 static METERS: Semaphore = Semaphore::const_new(2);

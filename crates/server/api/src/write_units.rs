@@ -205,16 +205,7 @@ impl Api {
         if !changes.iter().any(ChangedUnit::needs_check) {
             return Ok(Vec::new());
         }
-        let kinds = [
-            RecordKind::Machines,
-            RecordKind::Metadata,
-            RecordKind::Units,
-            RecordKind::Files,
-            RecordKind::Rollouts,
-            RecordKind::Sets,
-            RecordKind::DeploymentParts,
-        ];
-        let cluster = self.current_records(&kinds).await?;
+        let cluster = self.current_records().await?;
         let machines = self.machine_addresses(&cluster);
         Ok(check_addresses(&changes, &cluster, &machines))
     }
@@ -423,7 +414,7 @@ impl Api {
             return Ok(BTreeSet::new());
         }
         let cluster = self.read_records(&[RecordKind::Machines]).await?;
-        Ok(cluster.machines.into_keys().collect())
+        Ok(cluster.machines.keys().cloned().collect())
     }
 }
 

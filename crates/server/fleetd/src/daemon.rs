@@ -349,6 +349,7 @@ impl Daemon {
             &self.agent,
             self.memberships.borrow().as_ref(),
             &self.engine_status.borrow(),
+            &self.registry.watches(),
         )
     }
 

@@ -27,7 +27,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(2);
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a machine waits for the table of the next leader, before it reads all records.
 const GRACE: Duration = Duration::from_secs(2);
-/// Changes are collected for twenty times as long as the previous ones took, within these limits.
+/// Each view makes the machine write all its routes and compare all its sites. Changes are therefore
+/// collected for twenty times as long as the previous view took, within these limits.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
@@ -111,24 +112,21 @@ impl Follower {
         &self,
         leads: bool,
         mut records: watch::Receiver<Records>,
-        tables: &watch::Sender<Arc<Table>>,
+        tables: &watch::Sender<Table>,
     ) {
-        let publish = |(front, table)| {
+        let publish = |front| {
             self.view.send_replace(View {
                 front: Arc::new(front),
                 leads,
             });
-            tables.send_replace(Arc::new(table));
         };
         // wait for the first read of the records
         if records.changed().await.is_err() {
             return;
         }
         while !records.borrow().is_enabled() {
-            publish((
-                Front::new(records.borrow().clone(), &Cluster::default()),
-                Table::new(),
-            ));
+            publish(Front::new(records.borrow().clone(), &Cluster::default()));
+            tables.send_replace(Table::default());
             if records.changed().await.is_err() {
                 return;
             }
@@ -145,11 +143,20 @@ impl Follower {
         };
         let mut confirmed_at = boot_time();
         let mut next_ping = Instant::now();
-        let mut is_changed = true;
+        // whether the source, and whether the records of the front have changed
+        let (mut is_changed, mut has_new_records) = (true, true);
         while records.borrow().is_enabled() && !source.is_obsolete() {
             let started = Instant::now();
-            if is_changed {
-                publish(source.read(records.borrow_and_update().clone()));
+            has_new_records |= records.has_changed().unwrap_or_default();
+            if is_changed || has_new_records {
+                let own = records.borrow_and_update();
+                if source.update(&own) | std::mem::take(&mut has_new_records) {
+                    publish(source.front(own.clone()));
+                }
+                let table = source.table_to_write();
+                if !table.is_same(&tables.borrow()) {
+                    tables.send_replace(table);
+                }
             }
             let pause = (started.elapsed() * 20).clamp(MIN_PAUSE, MAX_PAUSE);
             let needs_pings = leads || self.needs_confirmations();
@@ -171,12 +178,12 @@ impl Follower {
             }
             is_changed = collect_changes(&mut source, pause).await;
             if !is_changed {
-                is_changed = tokio::select! {
+                tokio::select! {
                     biased;
-                    () = source.changed() => true,
-                    _ = records.changed() => true,
-                    () = sleep_until(next_ping), if needs_pings => false,
-                };
+                    () = source.changed() => is_changed = true,
+                    _ = records.changed() => has_new_records = true,
+                    () = sleep_until(next_ping), if needs_pings => {}
+                }
             }
         }
     }

@@ -5,13 +5,12 @@
 //!
 //! The leader keeps renewing a record, the seal, which shows that the table is current.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use front_plan::table::{self, Entry, SEAL, SITES, Table};
+use front_plan::table::{self, DerivedTable, Entry, SEAL, SITES, Table};
 use front_plan::{Front, Records};
-use model::MachineId;
 use model::protocol::FRONT_TABLE;
+use model::{ChangeSet, MachineId};
 use records::{Mirror, Registry};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -22,7 +21,7 @@ type TableWatch = records::TableWatch<Entry>;
 
 pub(crate) enum Source {
     /// This machine leads.
-    Leader(Mirror),
+    Leader(Derived),
     /// The leader keeps the table current.
     Table {
         /// Watches the entry that says whether this machine runs a front.
@@ -34,12 +33,46 @@ pub(crate) enum Source {
     },
     /// The leader hangs or is missing, or a machine has an earlier release. `table` watches only
     /// the seal, to notice when the table is current again.
-    Fallback { mirror: Mirror, table: TableWatch },
+    Fallback { derived: Derived, table: TableWatch },
+}
+
+/// The table as this machine derives it from all records.
+pub(crate) struct Derived {
+    mirror: Mirror,
+    /// What has changed since the table was updated.
+    changes: ChangeSet,
+    table: Box<DerivedTable>,
+}
+
+impl Derived {
+    async fn new(registry: &Registry) -> Derived {
+        Derived {
+            mirror: registry.mirror().await,
+            changes: ChangeSet::All,
+            table: Box::default(),
+        }
+    }
+
+    /// Updates the table. Returns whether it has changed.
+    fn update(&mut self, records: &Records) -> bool {
+        let (previous, changes) = (
+            self.table.entries().clone(),
+            std::mem::take(&mut self.changes),
+        );
+        self.table
+            .update(records.settings.as_ref(), self.mirror.cluster(), &changes);
+        !previous.is_same(self.table.entries())
+    }
+
+    async fn changed(&mut self) {
+        let changes = self.mirror.changed_items().await;
+        self.changes.merge(changes);
+    }
 }
 
 impl Source {
     pub(crate) async fn of_leader(registry: &Registry) -> Source {
-        Source::Leader(registry.partial_mirror(table::depends_on).await)
+        Source::Leader(Derived::new(registry).await)
     }
 
     /// Chooses the source for a machine that does not lead. Gives the leader the time `grace` to
@@ -57,8 +90,8 @@ impl Source {
         };
         if timeout(grace, sealed).await.is_err() {
             tracing::info!("no leader keeps the table of the front: following all records");
-            let mirror = registry.partial_mirror(table::depends_on).await;
-            return Source::Fallback { mirror, table };
+            let derived = Derived::new(registry).await;
+            return Source::Fallback { derived, table };
         }
         let own = registry.watch_table(&table::name_of(machine)).await;
         let serves = has_front(&own);
@@ -79,28 +112,43 @@ impl Source {
         }
     }
 
-    /// Returns the front, and the table that this machine has to write. The table is empty unless
-    /// this machine leads and the releases of all machines can read it.
-    pub(crate) fn read(&self, records: Records) -> (Front, Table) {
+    /// Takes in the changes. Returns whether the front may have changed with them.
+    pub(crate) fn update(&mut self, records: &Records) -> bool {
         match self {
-            Source::Leader(mirror) if mirror.cluster().machine_without(FRONT_TABLE).is_none() => {
-                let front = Front::new(records, mirror.cluster());
-                let table = front.table();
-                (front, table)
+            Source::Leader(derived) | Source::Fallback { derived, .. } => derived.update(records),
+            Source::Table { .. } => true,
+        }
+    }
+
+    pub(crate) fn front(&self, records: Records) -> Front {
+        match self {
+            Source::Leader(derived) | Source::Fallback { derived, .. } => {
+                Front::from_table(records, derived.table.entries())
             }
-            Source::Leader(mirror) | Source::Fallback { mirror, .. } => {
-                (Front::new(records, mirror.cluster()), Table::new())
+            Source::Table { own, sites, .. } => {
+                Front::from_table(records, own.entries.iter().chain(&sites.entries))
             }
-            Source::Table { own, sites, .. } => (
-                Front::from_table(records, own.entries.iter().chain(&sites.entries)),
-                Table::new(),
-            ),
+        }
+    }
+
+    /// Returns the table that this machine has to write. It is empty unless this machine leads and
+    /// the releases of all machines can read it.
+    pub(crate) fn table_to_write(&self) -> Table {
+        match self {
+            Source::Leader(Derived { mirror, table, .. })
+                if mirror.cluster().machine_without(FRONT_TABLE).is_none() =>
+            {
+                table.entries().clone()
+            }
+            _ => Table::default(),
         }
     }
 
     pub(crate) fn is_connected(&self) -> bool {
         match self {
-            Source::Leader(mirror) | Source::Fallback { mirror, .. } => mirror.is_connected(),
+            Source::Leader(derived) | Source::Fallback { derived, .. } => {
+                derived.mirror.is_connected()
+            }
             Source::Table { own, sites, .. } => own.is_connected() && sites.is_connected(),
         }
     }
@@ -108,9 +156,9 @@ impl Source {
     /// Waits for the next change. Cancel safe.
     pub(crate) async fn changed(&mut self) {
         match self {
-            Source::Leader(mirror) => records_changed(mirror).await,
-            Source::Fallback { mirror, table } => tokio::select! {
-                () = records_changed(mirror) => {}
+            Source::Leader(derived) => derived.changed().await,
+            Source::Fallback { derived, table } => tokio::select! {
+                () = derived.changed() => {}
                 () = table.changed() => {}
             },
             Source::Table { own, sites, .. } => tokio::select! {
@@ -119,10 +167,6 @@ impl Source {
             },
         }
     }
-}
-
-async fn records_changed(mirror: &mut Mirror) {
-    while mirror.changed().await.is_empty() {}
 }
 
 fn has_front(own: &TableWatch) -> bool {
@@ -135,7 +179,7 @@ fn has_front(own: &TableWatch) -> bool {
 pub(crate) async fn write_tables(
     registry: &Registry,
     machine: &MachineId,
-    mut tables: watch::Receiver<Arc<Table>>,
+    mut tables: watch::Receiver<Table>,
 ) {
     let mut writer = registry.table_writer(machine.clone()).await;
     while tables.changed().await.is_ok() {

@@ -26,13 +26,13 @@ pub(crate) const MIN_SETTLE_TIME: Duration = Duration::from_secs(9);
 /// The epoch can be the current one: a machine also ignores its schedule if the record of the
 /// schedule's epoch was overwritten.
 pub(crate) fn required(cluster: &Cluster, current_epoch: u64) -> Option<u64> {
-    let machines = cluster.machines.values();
-    let required_epoch = machines.clone().map(|machine| machine.min_epoch).max()?;
+    let machines = || cluster.machines.values();
+    let required_epoch = machines().map(|machine| machine.min_epoch).max()?;
     let ignores_schedule = |machine: &Machine| {
         let scheduled_epoch = cluster.scheduled_epochs.get(&machine.id);
         scheduled_epoch.is_some_and(|epoch| *epoch < machine.min_epoch)
     };
-    let is_required = required_epoch > current_epoch || machines.clone().any(ignores_schedule);
+    let is_required = required_epoch > current_epoch || machines().any(ignores_schedule);
     is_required.then_some(required_epoch.max(current_epoch))
 }
 

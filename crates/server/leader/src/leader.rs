@@ -365,7 +365,6 @@ impl Leader<'_> {
     /// to another plan.
     async fn advance(&mut self, stage: Stage) -> Result<bool, EndReason> {
         let (cluster, context) = (self.mirror.cluster(), self.plan_context());
-        let started = tokio::time::Instant::now();
         let can_lose_machine = &*self.options.can_lose_machine;
         let plan = self
             .operations
@@ -373,7 +372,7 @@ impl Leader<'_> {
         self.next_step = self.next_step.into_iter().chain(plan.replan_at).min();
         if stage == Stage::Sets {
             self.pace
-                .deployments_planned(self.clock.now(), started.elapsed());
+                .deployments_planned(self.clock.now(), &plan.writes);
         }
         // the revision of the latest successful write; 0 without one
         let mut written = 0;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use model::operation::Write;
+
 /// The least time between two plans, for each machine of the cluster: 100 ms with 1,000 machines.
 /// Both the work of a plan and the number of changes grow with the machines.
 const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
@@ -9,10 +11,10 @@ const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
 /// Shorter pauses are skipped, because they are below the resolution of the timer.
 const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Each look at a deployment judges all its units in progress. The next look follows after this many times
-/// its duration, so that a large deployment advances in batches, and not with the state of each unit.
-const DEPLOYMENT_PAUSE_FACTOR: u32 = 20;
-const MAX_DEPLOYMENT_PAUSE: Duration = Duration::from_millis(250);
+/// A step of a deployment writes the states of all its groups. The next step waits this long for each
+/// group, so that a large deployment advances in batches, and not with the state of each unit.
+const STEP_INTERVAL_PER_GROUP: Duration = Duration::from_micros(100);
+const MAX_STEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The earliest times of the next plans, by the leader's clock.
 #[derive(Default)]
@@ -37,11 +39,13 @@ impl Pace {
         self.schedule = after(now, PLAN_INTERVAL_PER_MACHINE * machines);
     }
 
-    pub(crate) fn deployments_planned(&mut self, now: Duration, took: Duration) {
-        self.deployments = after(
-            now,
-            MAX_DEPLOYMENT_PAUSE.min(took * DEPLOYMENT_PAUSE_FACTOR),
-        );
+    pub(crate) fn deployments_planned(&mut self, now: Duration, writes: &[Write]) {
+        let groups = writes.iter().filter_map(|write| match write {
+            Write::Deployment(step) => Some(step.record.as_ref()?.latest()?.groups.len()),
+            _ => None,
+        });
+        let groups = u32::try_from(groups.max().unwrap_or(0)).unwrap_or(u32::MAX);
+        self.deployments = after(now, MAX_STEP_INTERVAL.min(STEP_INTERVAL_PER_GROUP * groups));
     }
 }
 

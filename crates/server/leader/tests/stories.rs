@@ -212,7 +212,7 @@ async fn foreign_commit_ends_the_leadership_without_duplicate_assignments() {
             .cluster()
             .schedule
             .values()
-            .map(BTreeMap::len)
+            .map(model::SharedMap::len)
             .sum::<usize>(),
         2
     );

@@ -17,6 +17,12 @@ impl Client {
         self.get("/domains").since(VAULT)
     }
 
+    /// As [`front`](Self::front), with the domains of one set if it is given. A server before 1.7.0
+    /// returns all domains.
+    pub fn front_of(&self, set: Option<&str>) -> Request<FrontStatus> {
+        self.front().query("set", set)
+    }
+
     /// As [`front`](Self::front), with the counts of requests, and the history of the domains with these
     /// URLs. A server before 1.7.0 adds nothing.
     pub fn front_with_traffic(&self, with_history: &[&str]) -> Request<FrontStatus> {
@@ -28,8 +34,7 @@ impl Client {
     /// Returns the domains of a set, each with what a visitor gets now. A server before 1.7.0 returns all
     /// domains, and visits none.
     pub fn visit_domains(&self, set: &str) -> Request<FrontStatus> {
-        self.front()
-            .query("set", [set])
+        self.front_of(Some(set))
             .flag("visit", true)
             .taking(VISIT_TIME)
     }

@@ -52,9 +52,15 @@ impl KeyChange {
 /// [revision](RangeWatch::since). After that, all changes follow without gaps or duplicates.
 pub struct RangeWatch {
     updates: mpsc::Receiver<RangeUpdate>,
+    handle: WatchHandle,
+    task: AbortOnDropHandle<()>,
+}
+
+/// What others than its reader may do with a watch. The handles of one watch are equal.
+#[derive(Clone)]
+pub struct WatchHandle {
     is_connected: Arc<AtomicBool>,
     progress_wanted: Arc<Notify>,
-    task: AbortOnDropHandle<()>,
 }
 
 impl RangeWatch {
@@ -97,8 +103,10 @@ impl RangeWatch {
         );
         RangeWatch {
             updates,
-            is_connected,
-            progress_wanted: task.progress_wanted.clone(),
+            handle: WatchHandle {
+                is_connected,
+                progress_wanted: task.progress_wanted.clone(),
+            },
             task: AbortOnDropHandle::new(tokio::spawn(task.run())),
         }
     }
@@ -120,6 +128,18 @@ impl RangeWatch {
         self.updates.try_recv().ok()
     }
 
+    /// Whether the watch is connected, so that changes arrive at once.
+    pub fn is_connected(&self) -> bool {
+        self.handle.is_connected()
+    }
+
+    /// Returns a handle, which does not keep the watch alive.
+    pub fn handle(&self) -> WatchHandle {
+        self.handle.clone()
+    }
+}
+
+impl WatchHandle {
     /// Asks the embedded store for an update with its present revision, which also counts changes
     /// outside of the range. Does nothing with an external etcd, which may report a revision before
     /// it has sent the changes up to there.
@@ -130,5 +150,11 @@ impl RangeWatch {
     /// Whether the watch is connected, so that changes arrive at once.
     pub fn is_connected(&self) -> bool {
         self.is_connected.load(Ordering::Relaxed)
+    }
+}
+
+impl PartialEq for WatchHandle {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.is_connected, &other.is_connected)
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct WatchTask {
     /// The ranges that are listed.
     listed: Vec<Range>,
     /// The range that is watched; contains the listed ones.
-    range: Range,
+    range: Arc<Range>,
     relist: Relist,
     updates: mpsc::Sender<RangeUpdate>,
     is_connected: Arc<AtomicBool>,
@@ -92,9 +92,9 @@ impl WatchTask {
     ) -> Self {
         WatchTask {
             activity: etcd.health.track(),
+            range: etcd.note_watch(range),
             etcd,
             listed,
-            range,
             relist,
             updates,
             is_connected,

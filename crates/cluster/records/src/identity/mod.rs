@@ -50,7 +50,7 @@ use crate::Registry;
 
 /// The prefix of the records in the embedded store. The store hides keys that begin with a zero
 /// byte from etcd's API.
-const HIDDEN_PREFIX: &str = "\0fleet/";
+pub(crate) const HIDDEN_PREFIX: &str = "\0fleet/";
 
 /// The key of the latest replacement of the CA. It sorts between the members and the users, so that one
 /// watch follows all three.

@@ -9,7 +9,7 @@ use model::deployment::{
     Write,
 };
 use model::{Cluster, DesiredState, Phase, UnitRecord};
-use records::{CredentialValue, DEPLOYMENT_KINDS, Registry};
+use records::{CredentialValue, Registry};
 
 use crate::fixtures::{file, join, lead, unit};
 use crate::server::Server;
@@ -46,7 +46,7 @@ fn planned(cluster: &Cluster, id: &str, count: usize, size: usize) -> Plan {
 }
 
 async fn read(registry: &Registry) -> Cluster {
-    registry.snapshot(DEPLOYMENT_KINDS).await.unwrap()
+    registry.mirror().await.cluster().clone()
 }
 
 /// Records a deployment of one unit, and returns the records after that.

@@ -117,7 +117,7 @@ async fn leader_of_a_restored_backup_continues() {
 async fn table_of_the_front_counts_only_while_the_leader_renews_it(server: Server) {
     let registry = server.registry().await;
     lead(&join(&registry, "m1").await).await;
-    let table = Table::from([
+    let table = Table::from_iter([
         ("machine/m1".to_owned(), Entry::Serves(true)),
         (SEAL.to_owned(), Entry::Seal(0)),
     ]);
@@ -132,6 +132,22 @@ async fn table_of_the_front_counts_only_while_the_leader_renews_it(server: Serve
         soon("the seal", watch.changed()).await;
     }
     assert_eq!(watch.entries, table);
+    // an entry that someone deletes right after its first write is written again
+    server.delete("front/machine/m1").await;
+    while watch.entries == table {
+        soon("the deletion", watch.changed()).await;
+    }
+    soon("the entry", async {
+        while !registry
+            .watch_table::<Entry>("machine/")
+            .await
+            .entries
+            .contains_key("machine/m1")
+        {
+            leader.write(&table).await.unwrap();
+        }
+    })
+    .await;
     while watch.is_sealed() {
         soon("the end of the seal", watch.changed()).await;
     }

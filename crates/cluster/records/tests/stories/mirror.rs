@@ -1,6 +1,6 @@
 //! Mirrors and schedule watches, and how they recover.
 
-use model::Cluster;
+use model::{ChangeSet, ChangedItem, Cluster};
 use records::{Mirror, Precondition};
 
 use crate::etcd_process::Etcd;
@@ -14,6 +14,8 @@ on_both!(
     mirror_survives_a_compaction,
     schedule_watch_shows_only_its_machine,
     mirror_lists_several_pages,
+    readers_share_one_watch_and_get_their_own_changes,
+    catching_up_misses_no_change_beside_the_keys_of_other_programs,
 );
 
 async fn mirror_shows_existing_and_new_records(server: Server) {
@@ -372,7 +374,71 @@ async fn mirror_reaches_the_revision_of_a_hidden_record_on_request() {
         .put_vault_entry(entry)
         .await
         .unwrap();
-    mirror.request_progress();
-    assert!(soon("the progress", mirror.changed()).await.is_empty());
-    assert_eq!(mirror.cluster().revision, registry.ping().await.unwrap());
+    let revision = registry.ping().await.unwrap();
+    soon("the progress", registry.feed().catch_up(Some(revision))).await;
+    assert!(mirror.update().is_empty(), "the records were listed again");
+    assert_eq!(mirror.cluster().revision, revision);
+}
+
+async fn readers_share_one_watch_and_get_their_own_changes(server: Server) {
+    let (registry, web) = (server.registry().await, file("web"));
+    let (mut quick, mut slow) = (registry.mirror().await, registry.clone().mirror().await);
+    let watched = registry.watched_records();
+    for name in ["a.service", "b.service"] {
+        let writes = [write(name, &web, Precondition::Absent)];
+        registry.put_units(&writes).await.unwrap();
+        until(&mut quick, name, |cluster| cluster.units.contains_key(name)).await;
+    }
+    assert!(slow.cluster().units.is_empty());
+    let ChangeSet::Items(items) = slow.update() else {
+        panic!("the records were listed again");
+    };
+    for name in ["a.service", "b.service"] {
+        assert!(items.contains(&ChangedItem::Unit(unit(name))), "{items:?}");
+    }
+    assert!(slow.cluster().units.is_same(&quick.cluster().units));
+    assert_eq!(registry.watched_records() - watched, items.len() as u64);
+    drop((quick, slow));
+    assert!(registry.running_feed().is_none());
+}
+
+async fn catching_up_misses_no_change_beside_the_keys_of_other_programs(server: Server) {
+    let (registry, mut other_program) = (server.registry().await, server.client().await);
+    let mut mirror = registry.mirror().await;
+    for exists in [true, false].repeat(5) {
+        if exists {
+            server.put("target/a.service", r#"{"machine":"m1"}"#).await;
+        } else {
+            server.delete("target/a.service").await;
+        }
+        other_program.put("/other", "", None).await.unwrap();
+        let current = soon("the change", registry.mirror()).await;
+        assert_eq!(current.cluster().targets.contains_key("a.service"), exists);
+        // the history now ends after the mirror's revision
+        other_program.put("/other", "", None).await.unwrap();
+        server.compact().await;
+        soon("the new reader", registry.mirror()).await;
+        assert_ne!(
+            mirror.update(),
+            ChangeSet::All,
+            "the records were listed again"
+        );
+    }
+}
+
+/// The watch of the first reader shows a higher revision than the restored etcd has.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_reader_gets_no_records_from_before_a_restore() {
+    let Some(mut etcd) = Etcd::start(&[]).await else {
+        return;
+    };
+    let (registry, web) = (etcd.registry().await, file("web"));
+    let writes = [write("lost.service", &web, Precondition::Absent)];
+    registry.put_units(&writes).await.unwrap();
+    let first = registry.mirror().await;
+    assert_eq!(first.cluster().units.len(), 1);
+    etcd.kill();
+    etcd.restart_empty();
+    let second = soon("the new reader", registry.mirror()).await;
+    assert!(second.cluster().units.is_empty());
 }

@@ -1,7 +1,5 @@
 //! Writing units and metadata, and reading snapshots.
 
-use std::collections::BTreeMap;
-
 use model::DesiredState;
 use records::{MetadataChange, Precondition, RecordKind, UnitWrite, WriteOutcome};
 
@@ -214,7 +212,7 @@ async fn metadata_is_set_and_unset(server: Server) {
     ];
     registry.change_metadata(&set).await.unwrap();
     let cluster = registry.snapshot(&[RecordKind::Metadata]).await.unwrap();
-    let expected = BTreeMap::from([
+    let expected = model::SharedMap::from_iter([
         ("disk".to_owned(), String::new()),
         ("region".to_owned(), "us".to_owned()),
     ]);

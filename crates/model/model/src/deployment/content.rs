@@ -3,8 +3,6 @@
 //! A unit is *pruned* if the deployment removes it because the directory no longer has it. A change
 //! is *withdrawn* if it is rolled back after a failure.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,7 +10,7 @@ use unitfile::{Hash, UnitName};
 
 use super::Deployment;
 use crate::encoding::is_default;
-use crate::{Cluster, DesiredState};
+use crate::{Cluster, DesiredState, SharedMap};
 
 /// The units, groups and credentials in one record. A unit takes 1,300 bytes at most, and etcd
 /// accepts requests of 1.5 MiB.
@@ -274,9 +272,9 @@ pub type PartId = (Arc<str>, u32);
 /// The records `deployment/<id>/<index>`, including those of deployments that are being recorded.
 #[derive(Debug, Clone, Default)]
 pub struct Parts {
-    parts: BTreeMap<PartId, Arc<Content>>,
+    parts: SharedMap<PartId, Arc<Content>>,
     /// How often the parts name each unit file.
-    files: BTreeMap<Hash, usize>,
+    files: SharedMap<Hash, usize>,
 }
 
 impl Parts {
@@ -293,20 +291,19 @@ impl Parts {
     /// Adds or deletes a part. Returns the unit files that no part names any more.
     pub(crate) fn set(&mut self, id: PartId, part: Option<Arc<Content>>) -> Vec<Hash> {
         for file in part.iter().flat_map(|part| part.unit_files()) {
-            *self.files.entry(file).or_default() += 1;
+            *self.files.or_default(file) += 1;
         }
-        let previous = match part {
-            Some(part) => self.parts.insert(id, part),
-            None => self.parts.remove(&id),
-        };
+        let previous = self.parts.remove(&id);
+        self.parts.set(id, part);
         let mut released = Vec::new();
         for file in previous.iter().flat_map(|part| part.unit_files()) {
-            if let Entry::Occupied(mut count) = self.files.entry(file) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    released.push(count.remove_entry().0);
-                }
-            }
+            let others = self
+                .files
+                .get(&file)
+                .map(|count| count - 1)
+                .filter(|count| *count > 0);
+            self.files.set(file, others);
+            released.extend(others.is_none().then_some(file));
         }
         released
     }

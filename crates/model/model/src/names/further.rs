@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::cluster_name;
+use crate::Requirements;
 use crate::endpoints::UnitCopy;
 
 impl UnitCopy<'_> {
@@ -11,19 +12,18 @@ impl UnitCopy<'_> {
     /// The unit keeps its names while it is not ready: a primary is the only one until it has
     /// stopped.
     pub(super) fn further_names(&self) -> impl Iterator<Item = (String, bool)> {
-        let checks = self.requirements.health_check.iter();
-        checks.flat_map(|check| check.names.keys()).map(|name| {
-            let has_passed = self
-                .state
-                .health
-                .as_ref()
-                .is_some_and(|health| health.names.contains(name));
-            (
-                cluster_name(self.requirements.namespace.as_ref(), name),
-                has_passed,
-            )
+        names(&self.requirements).map(|(check, name)| {
+            let mut health = self.state.health.iter();
+            (name, health.any(|health| health.names.contains(check)))
         })
     }
+}
+
+/// The further names of a version: as its file has them, and with its namespace.
+pub(super) fn names(requirements: &Requirements) -> impl Iterator<Item = (&String, String)> {
+    let checks = requirements.health_check.iter();
+    let names = checks.flat_map(|check| check.names.keys());
+    names.map(|name| (name, cluster_name(requirements.namespace.as_ref(), name)))
 }
 
 /// The further names of all copies.

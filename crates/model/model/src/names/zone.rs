@@ -51,16 +51,27 @@ impl Zone {
     /// while it passes their checks. If a further name is `db` itself, only its check decides about
     /// `db`.
     pub fn of(cluster: &Cluster) -> Zone {
-        let (naming, mut zone) = (UnitNaming::of(cluster), Zone::default());
-        for name in naming.names().map(String::as_str).chain([MEMBER]) {
+        Zone::of_machines(cluster).with_units(cluster)
+    }
+
+    /// Returns the names of the machines alone.
+    pub(super) fn of_machines(cluster: &Cluster) -> Zone {
+        let mut zone = Zone::default();
+        zone.ensure_node(MEMBER);
+        for machine in cluster.machines.values() {
+            zone.add_machine(cluster, machine);
+        }
+        zone
+    }
+
+    /// Adds the names of units to those of the machines, from which they take their addresses.
+    pub(super) fn with_units(self, cluster: &Cluster) -> Zone {
+        let (naming, mut zone) = (UnitNaming::of(cluster), self);
+        for name in naming.names() {
             zone.ensure_node(name);
         }
         for name in naming.names().filter_map(|name| naming.any(name)) {
             zone.ensure_node(&name);
-        }
-        // the machines come before the copies, which take their addresses from them
-        for machine in cluster.machines.values() {
-            zone.add_machine(cluster, machine);
         }
         let copies = cluster.copies();
         let further_names = further::declared(&copies);

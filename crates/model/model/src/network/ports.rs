@@ -76,7 +76,7 @@ impl Cluster {
             }
         }
         let conditions = self.conditions.get(machine);
-        for subject in conditions.into_iter().flat_map(BTreeMap::keys) {
+        for subject in conditions.into_iter().flat_map(|all| all.keys()) {
             if let Subject::Listener(unit, ports) = subject {
                 ports
                     .into_iter()

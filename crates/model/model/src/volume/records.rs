@@ -1,7 +1,6 @@
 //! The records about volumes. Machines write all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,7 +8,7 @@ use unitfile::UnitName;
 
 use super::{BackupRecord, KEEP_MOVED, Lineage, State, VolumeName};
 use crate::encoding::{is_default, millis, optional_millis};
-use crate::{Cluster, MachineId, UnknownFields};
+use crate::{Cluster, MachineId, SharedMap, UnknownFields};
 
 /// The record `volume/<volume>`: which machine has the valid directory of a managed volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -420,31 +419,25 @@ pub enum VolumeChange {
 #[derive(Debug, Clone, Default)]
 pub struct VolumeRecords {
     /// The managed volumes, including those that have ended.
-    pub all: Arc<BTreeMap<VolumeName, VolumeRecord>>,
+    pub all: SharedMap<VolumeName, VolumeRecord>,
     /// The replicas on registered machines.
-    pub replicas: Arc<BTreeMap<VolumeName, BTreeMap<MachineId, Replica>>>,
+    pub replicas: SharedMap<VolumeName, SharedMap<MachineId, Replica>>,
     /// What each machine has on its disks.
-    pub inventories: Arc<BTreeMap<MachineId, Arc<Inventory>>>,
+    pub inventories: SharedMap<MachineId, Inventory>,
     /// The backups of each unit.
-    pub backups: Arc<BTreeMap<UnitName, BackupRecord>>,
+    pub backups: SharedMap<UnitName, BackupRecord>,
 }
 
 impl VolumeRecords {
     /// Applies a record change.
     pub fn apply(&mut self, change: VolumeChange) {
-        use crate::cluster::{set, set_nested};
         match change {
-            VolumeChange::Volume(name, record) => set(Arc::make_mut(&mut self.all), name, record),
+            VolumeChange::Volume(name, record) => self.all.set(name, record),
             VolumeChange::Replica(name, machine, replica) => {
-                set_nested(Arc::make_mut(&mut self.replicas), name, machine, replica);
+                self.replicas.set_nested(name, machine, replica)
             }
-            VolumeChange::Inventory(machine, inventory) => {
-                let inventory = inventory.map(Arc::new);
-                set(Arc::make_mut(&mut self.inventories), machine, inventory);
-            }
-            VolumeChange::Backup(unit, record) => {
-                set(Arc::make_mut(&mut self.backups), unit, record);
-            }
+            VolumeChange::Inventory(machine, inventory) => self.inventories.set(machine, inventory),
+            VolumeChange::Backup(unit, record) => self.backups.set(unit, record),
         }
     }
 

@@ -70,16 +70,16 @@ impl VolumeRecords {
 /// needs enough candidates: a full disk is reported if it is one of three, but not one of four.
 pub fn shortfalls(cluster: &Cluster, name: &VolumeName, size: u64) -> Vec<Shortfall> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
-    let candidates = cluster
-        .machines
-        .values()
-        .filter(|machine| !machine.witness && records.can_replicate(&machine.id));
+    let machines = cluster.machines.values();
+    let candidates = Vec::from_iter(
+        machines.filter(|machine| !machine.witness && records.can_replicate(&machine.id)),
+    );
     let mut all = Vec::from_iter(
         candidates
-            .clone()
+            .iter()
             .filter_map(|machine| records.shortfall(name, &machine.id, size)),
     );
-    let candidates_with_room = candidates.count() - all.len();
+    let candidates_with_room = candidates.len() - all.len();
     let has_replicas = record.is_some_and(|record| !record.replicas.is_empty());
     if !has_replicas && candidates_with_room <= REPLICAS {
         return all;

@@ -153,7 +153,11 @@ fn peers_of_second(instances: &[UnitState]) -> (bool, Option<String>) {
     for (number, state) in (1..).zip(instances) {
         states.insert(name(&format!("web@{number}.service")), on_machine(state));
     }
-    let peers = Peers::in_service(&states, &name("web@2.service"), &machine);
+    let peers = Peers::in_service(
+        &states.into_iter().collect(),
+        &name("web@2.service"),
+        &machine,
+    );
     let ahead = peers.ahead.as_ref().map(|(unit, _)| unit.to_string());
     (peers.fail_together(), ahead)
 }

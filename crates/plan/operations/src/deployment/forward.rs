@@ -23,6 +23,7 @@ use model::{DesiredState, Kind, MachineId, Progress, Rollout, Unit};
 use unitfile::{UnitName, UnitType};
 
 use super::converge::{Direction, Goal, first_target};
+use super::dormant::is_judged_alone;
 use super::run::Run;
 use crate::observe::{Verdict, failure};
 
@@ -88,6 +89,7 @@ impl<'a> Run<'a, '_> {
                         state
                     }
                 }
+                GroupState::Checking if self.dormant.contains(group) => state,
                 GroupState::Checking | GroupState::Paused => self.check(group)?,
                 _ => state,
             };
@@ -269,10 +271,7 @@ impl<'a> Run<'a, '_> {
         if let Some(state) = self.after_promotion(group)? {
             return Ok(state);
         }
-        let mut findings = Findings::default();
-        for (service, units) in self.layout.services(group) {
-            self.check_service(service, units, &mut findings);
-        }
+        let findings = self.check_services(group);
         if findings.is_version_broken && self.displace(group) {
             return Ok(GroupState::TakingOver);
         }
@@ -297,6 +296,28 @@ impl<'a> Run<'a, '_> {
             failures: findings.failures,
             withdraws,
         })
+    }
+
+    /// Checks the services of a group. It becomes dormant if it only has to wait for them.
+    fn check_services(&mut self, group: usize) -> Findings {
+        let (of_others, wide_looks) = (self.observer.suspend(), self.observer.wide_looks());
+        let mut findings = Findings::default();
+        for (service, units) in self.layout.services(group) {
+            self.check_service(service, units, &mut findings);
+        }
+        let only_waits =
+            findings.is_unsettled && !findings.is_paused && findings.failures.is_empty();
+        let mut units = self.layout.units(group);
+        // `hurry` shares the timers of a deployment that sets a credential
+        if only_waits
+            && !self.layout.sets_credential
+            && self.observer.wide_looks() == wide_looks
+            && units.all(|unit| is_judged_alone(self.cluster, &unit.name))
+        {
+            self.dormant.insert(group, self.observer.suspend());
+        }
+        self.observer.keep(of_others);
+        findings
     }
 
     /// Whether a unit of the group, or another process of its project, has a version to return to.

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::deployment::{CredentialAction, DeployedUnit, GroupState};
+use model::deployment::{DeployedUnit, GroupState};
 
 use super::run::Run;
 use crate::observe::Verdict;
@@ -21,11 +21,7 @@ impl Run<'_, '_> {
     /// locked-out client.
     pub(super) fn groups_to_overtake(&mut self) -> BTreeSet<usize> {
         let (layout, content) = (self.layout, &self.layout.content);
-        let has_new_value = content
-            .credentials
-            .iter()
-            .any(|credential| credential.action == CredentialAction::Set);
-        if self.deployment.canary || !has_new_value {
+        if self.deployment.canary || !layout.sets_credential {
             return BTreeSet::new();
         }
         let states = &self.deployment.groups;

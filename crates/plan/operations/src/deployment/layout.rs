@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::deployment::{Content, DeployedUnit, Deployment};
+use model::deployment::{Content, CredentialAction, DeployedUnit, Deployment};
 use model::requirements::ties;
 use model::{Cluster, DesiredState, Rollout, glob};
 use unitfile::UnitName;
@@ -23,6 +23,10 @@ type Services = BTreeMap<UnitName, Vec<usize>>;
 pub(super) struct Layout {
     pub(super) content: Content,
     groups: Vec<Services>,
+    /// The group of each of these units and services.
+    group_by_name: BTreeMap<UnitName, usize>,
+    /// Whether the deployment gives a credential a new value.
+    pub(super) sets_credential: bool,
     removals: Vec<usize>,
     prepared: BTreeSet<usize>,
     /// For each group, whether it has a canary, or a group with a canary waits for it.
@@ -35,16 +39,20 @@ impl Layout {
     pub(super) fn new(cluster: &Cluster, deployment: &Deployment) -> Option<Layout> {
         let content = cluster.deployment_content(deployment)?;
         let mut groups = vec![Services::new(); content.groups.len()];
-        let mut removals = Vec::new();
+        let (mut removals, mut group_by_name) = (Vec::new(), BTreeMap::new());
         for (index, unit) in content.units.iter().enumerate() {
             if unit.action.is_removal() {
                 removals.push(index);
             } else if let Some(group) = unit.group {
-                let service = groups[group].entry(Rollout::service(&unit.name));
-                service.or_default().push(index);
+                let service = Rollout::service(&unit.name);
+                group_by_name.extend([(unit.name.clone(), group), (service.clone(), group)]);
+                groups[group].entry(service).or_default().push(index);
             }
         }
+        let mut credentials = content.credentials.iter();
         Some(Layout {
+            sets_credential: credentials.any(|it| it.action == CredentialAction::Set),
+            group_by_name,
             prepared: prepared_units(cluster, &content),
             precedes_pause: groups_before_pause(cluster, &content),
             content,
@@ -60,6 +68,11 @@ impl Layout {
     ) -> impl Iterator<Item = (&UnitName, impl Iterator<Item = &DeployedUnit>)> {
         let services = self.groups[group].iter();
         services.map(|(service, units)| (service, self.select(units)))
+    }
+
+    /// The group of a changed unit, or of its service.
+    pub(super) fn group_of(&self, name: &UnitName) -> Option<usize> {
+        self.group_by_name.get(name).copied()
     }
 
     /// The changed units of a group.

@@ -21,6 +21,7 @@ use model::deployment::{
 use model::event::{Event, EventKind, MAX_REASON_LENGTH};
 use model::{Cluster, DesiredState, Phase};
 
+use super::dormant::Dormant;
 use super::layout::Layout;
 use crate::observe::Observer;
 
@@ -29,6 +30,7 @@ pub(super) struct Run<'a, 'c> {
     pub(super) cluster: &'a Cluster,
     pub(super) set: &'a Arc<str>,
     pub(super) layout: &'a Layout,
+    pub(super) dormant: &'a mut Dormant,
     pub(super) observer: &'a mut Observer<'c>,
     /// The deployment after the step.
     pub(super) deployment: Deployment,
@@ -44,6 +46,7 @@ impl<'a, 'c> Run<'a, 'c> {
         set: &'a Arc<str>,
         deployment: &Deployment,
         layout: &'a Layout,
+        dormant: &'a mut Dormant,
         observer: &'a mut Observer<'c>,
     ) -> Self {
         let mut predecessors: BTreeMap<usize, Vec<&DeployedUnit>> = BTreeMap::new();
@@ -56,6 +59,7 @@ impl<'a, 'c> Run<'a, 'c> {
             cluster: observer.cluster,
             set,
             layout,
+            dormant,
             observer,
             deployment: deployment.clone(),
             predecessors,

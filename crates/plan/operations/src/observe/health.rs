@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use diagnosis::{Backends, Reach};
+use diagnosis::Reach;
 use model::requirements::UpdatePolicy;
 use model::rollout::{MAX_SETTLE_TIME, TargetId, TargetUpdate};
 use model::{Cluster, MachineId, Order, Requirements, Unit, UpdateAction, Verb, format_time_span};
@@ -107,7 +107,7 @@ impl Observer<'_> {
         if target.current != target.to || !is_site(self.cluster, id) {
             return None;
         }
-        let backends = self.backends.get_or_init(|| Backends::new(self.cluster));
+        let backends = self.backends();
         let reach = backends.reach(&id.unit, machine)?;
         let domains = &self
             .cluster
@@ -137,15 +137,11 @@ impl Observer<'_> {
         else {
             return;
         };
-        let served = self
-            .backends
-            .get_or_init(|| Backends::new(self.cluster))
-            .served();
+        let served = self.backends().served();
         let own = served
             .filter(|(domain, version)| *version == unit.hash && options.domains.contains(domain));
-        self.memory
-            .served_before
-            .extend(own.map(|(domain, version)| (domain.clone(), version)));
+        let own = Vec::from_iter(own.map(|(domain, version)| (domain.clone(), version)));
+        self.memory.served_before.extend(own);
     }
 }
 

@@ -29,8 +29,8 @@ impl Slot {
 /// others. Each service comes after those that its units name, as far as possible.
 pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
     let rollouts = cluster.rollouts.iter();
-    let active = rollouts.filter(|(_, rollout)| rollout.is_active_update());
-    let services = Vec::from_iter(active.clone().map(|(service, _)| service));
+    let active = Vec::from_iter(rollouts.filter(|(_, rollout)| rollout.is_active_update()));
+    let services = Vec::from_iter(active.iter().map(|(service, _)| *service));
     // usually there is only one rollout, and nothing to group
     if services.len() < 2 {
         return vec![services];
@@ -38,7 +38,7 @@ pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
     // A service's node in the graph is its index in `services`. Both the old and the new versions
     // of its units can tie it to other services.
     let mut versions = Vec::new();
-    for (node, (_, rollout)) in active.enumerate() {
+    for (node, (_, rollout)) in active.into_iter().enumerate() {
         let targets = rollout.targets.iter();
         let hashes =
             targets.flat_map(|(id, target)| [(&id.unit, target.from), (&id.unit, target.to)]);

@@ -5,7 +5,7 @@
 
 use model::ChangeSet;
 use proptest::prelude::*;
-use scheduler::{Explainer, Planner, plan};
+use scheduler::{Explainer, Planner, Simulator, plan};
 
 use crate::support::random::{cluster, config, incident, settled};
 use test_cluster::TestCluster;
@@ -94,6 +94,14 @@ proptest! {
     }
 
     #[test]
+    fn cached_simulations_equal_simulations_from_nothing(
+        test in cluster(true),
+        rounds in prop::collection::vec((incident(), any::<bool>(), prop::collection::vec(incident(), 0..3)), 1..12),
+    ) {
+        check_simulations(test, rounds)?;
+    }
+
+    #[test]
     fn planning_ends_after_any_history(
         mut test in settled(true),
         incidents in prop::collection::vec(incident(), 1..12),
@@ -167,6 +175,31 @@ fn check_explanations(
                 machine
             );
         }
+    }
+    Ok(())
+}
+
+/// In each round something happens, the leader may plan, and a proposal is simulated and dropped.
+fn check_simulations(
+    mut test: TestCluster,
+    rounds: Vec<(String, bool, Vec<String>)>,
+) -> Result<(), TestCaseError> {
+    let mut simulator = Simulator::default();
+    for (incident, planned, proposal) in rounds {
+        test.line(&incident);
+        if planned {
+            test.commit(&plan(&test.cluster, &test.context));
+        }
+        simulator.note(std::mem::take(&mut test.changes));
+        let real = test.cluster.clone();
+        proposal.iter().for_each(|line| drop(test.line(line)));
+        let proposed = std::mem::take(&mut test.changes);
+        let settled = |simulator: &mut Simulator| {
+            let cluster = simulator.settled(test.cluster.clone(), &proposed, &test.context);
+            (cluster.targets, cluster.schedule)
+        };
+        prop_assert_eq!(settled(&mut simulator), settled(&mut Simulator::default()));
+        test.cluster = real;
     }
     Ok(())
 }

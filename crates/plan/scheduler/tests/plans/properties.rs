@@ -259,8 +259,9 @@ fn requirements<'a>(cluster: &'a Cluster, unit: &UnitName) -> &'a Requirements {
 /// Checks the rules for every assignment, except for units without a record.
 fn check_schedule(cluster: &Cluster) -> Result<(), TestCaseError> {
     let mut cluster = cluster.clone();
-    for rows in cluster.schedule.values_mut() {
+    for (machine, mut rows) in cluster.schedule.clone() {
         rows.retain(|unit, _| cluster.units.contains_key(unit));
+        cluster.schedule.insert(machine, rows);
     }
     for (machine, rows) in &cluster.schedule {
         for unit in rows.keys() {

@@ -78,7 +78,9 @@ fn boots(test: &mut TestCluster, id: &str, addresses: &[&str]) {
         ..Servers::default()
     };
     let key = (machine_id(id), machine.boot_id.clone());
-    test.cluster.servers.entry(key).or_insert(servers);
+    if !test.cluster.servers.contains_key(&key) {
+        test.cluster.servers.insert(key, servers);
+    }
     test.apply(RecordChange::Machine(machine_id(id), Some(machine)));
 }
 

@@ -16,6 +16,7 @@ use crate::Api;
 use crate::error::ApiError;
 use crate::json::{self, Object, from_fields};
 use crate::judge::Judge;
+use crate::page_cache::Connection;
 use crate::page_token::PageToken;
 use crate::query::{Query, param};
 use crate::request::JsonBody;
@@ -24,6 +25,7 @@ use crate::response::{ContentType, Json, NoContent};
 /// `GET /fleet/v1/machines`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    connection: Connection,
     query: Query<param::Page>,
 ) -> Result<Json<v1::MachinePage>, ApiError> {
     let page =
@@ -32,7 +34,10 @@ pub(crate) async fn list(
         &[RecordKind::Machines, RecordKind::Metadata],
         convert::machines,
     );
-    let (machines, next_page_token) = api.machine_pages.page(page, String::new(), read).await?;
+    let (machines, next_page_token) = api
+        .machine_pages
+        .page(connection, page, String::new(), read)
+        .await?;
     Ok(Json::of(&v1::MachinePage {
         machines,
         next_page_token,

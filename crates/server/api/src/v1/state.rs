@@ -10,6 +10,7 @@ use unitfile::UnitName;
 use super::convert;
 use crate::Api;
 use crate::error::ApiError;
+use crate::page_cache::Connection;
 use crate::page_token::PageToken;
 use crate::query::{Query, param};
 use crate::reach::Reach;
@@ -18,6 +19,7 @@ use crate::response::Json;
 /// `GET /fleet/v1/state?machineID=ID&unitName=NAME`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    connection: Connection,
     reach: Reach,
     query: Query<(param::Page, param::MachineId, param::UnitName)>,
 ) -> Result<Json<v1::UnitStatePage>, ApiError> {
@@ -36,7 +38,7 @@ pub(crate) async fn list(
         });
         Ok(states)
     };
-    let (states, next_page_token) = api.state_pages.page(page, filter, read).await?;
+    let (states, next_page_token) = api.state_pages.page(connection, page, filter, read).await?;
     Ok(Json::of(&v1::UnitStatePage {
         next_page_token,
         states,

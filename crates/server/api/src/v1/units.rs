@@ -20,6 +20,7 @@ use crate::author::Author;
 use crate::context::restart_compat;
 use crate::error::ApiError;
 use crate::judge::Judge;
+use crate::page_cache::Connection;
 use crate::page_token::PageToken;
 use crate::query::{Query, param};
 use crate::reach::Reach;
@@ -30,6 +31,7 @@ use crate::rules::{UnitRequest, WriteMode};
 /// `GET /fleet/v1/units`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    connection: Connection,
     reach: Reach,
     query: Query<param::Page>,
 ) -> Result<Json<v1::UnitPage>, ApiError> {
@@ -52,7 +54,7 @@ pub(crate) async fn list(
     });
     let (units, next_page_token) = api
         .unit_pages
-        .page(page, format!("{reach:?}"), read)
+        .page(connection, page, format!("{reach:?}"), read)
         .await?;
     Ok(Json::of(&v1::UnitPage {
         next_page_token,

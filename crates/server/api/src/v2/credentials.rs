@@ -261,8 +261,7 @@ impl Api {
         let Some(old) = old.filter(|old| old.contains(&b'=') && old != new) else {
             return Ok(None);
         };
-        let kinds = [RecordKind::Units, RecordKind::Files];
-        let (cluster, new) = (self.current_records(&kinds).await?, new.to_vec());
+        let (cluster, new) = (self.current_records().await?, new.to_vec());
         worker::decode(move || lost_from_credential(&cluster, &latest.name, &old, &new)).await
     }
 
@@ -403,8 +402,7 @@ impl Api {
         if versions.is_empty() {
             return Ok(());
         }
-        let kinds = [RecordKind::DeploymentParts, RecordKind::Files];
-        let cluster = self.read_records(&kinds).await?;
+        let cluster = self.current_records().await?;
         let parts = cluster.deployment_parts.iter();
         let deployed = parts
             .flat_map(|(_, part)| &part.credentials)

@@ -130,7 +130,7 @@ pub(crate) async fn test(
             message,
         }
     };
-    let tests: Vec<FenceTest> = stream::iter(machines.into_keys())
+    let tests: Vec<FenceTest> = stream::iter(Vec::from_iter(machines.keys().cloned()))
         .map(test_on)
         .buffered(CONCURRENT_TESTS)
         .collect()

@@ -78,8 +78,8 @@ fn describe(
     lost: &LostMachine,
     now: Duration,
 ) -> v2::LostMachine {
-    let units = cluster.schedule.get(id).into_iter().flatten();
-    let retained_units = units.filter(|(unit, _)| is_retained(cluster, unit, id, now));
+    let units = || cluster.schedule.get(id).into_iter().flatten();
+    let retained_units = || units().filter(|(unit, _)| is_retained(cluster, unit, id, now));
     let sticky = |(unit, _)| v2::StickyUnit::find(cluster, unit);
     let cordon = cluster.cordons.get(id);
     let grace_left = cordon.map(|cordon| lost.time_left(cordon.grace, now));
@@ -88,8 +88,8 @@ fn describe(
         since: lost.since.as_secs(),
         announced: lost.announced,
         mass_failure: lost.mass_failure && !cluster.forgotten_machines.contains(id),
-        sticky_units: retained_units.clone().filter_map(sticky).collect(),
-        retained_units: retained_units.count(),
+        sticky_units: retained_units().filter_map(sticky).collect(),
+        retained_units: retained_units().count(),
         cordon: cordon.map(v2::Cordon::from),
         grace_left: grace_left.unwrap_or_default().as_secs(),
     }

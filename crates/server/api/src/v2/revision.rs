@@ -23,8 +23,11 @@ pub(crate) async fn get(
     let after: i64 = after
         .parse()
         .map_err(|_| ApiError::bad_request(format!("after must be a number, not {after:?}")))?;
-    let mut mirror = api.mirror.get();
-    let _ = timeout(MAX_WAIT, mirror.wait_for_revision(after.saturating_add(1))).await;
-    let revision = api.query(|snapshot| snapshot.cluster().revision).await?;
+    let _ = timeout(
+        MAX_WAIT,
+        api.feed().wait_for_revision(after.saturating_add(1)),
+    )
+    .await;
+    let revision = api.recent_feed().await?.cluster().revision;
     Ok(Json::of(&Revision { revision }))
 }

@@ -22,7 +22,7 @@ use axum::extract::{Path, State};
 use deployment_plan::{UndoError, WithdrawnJob, is_down, withdrawn_job};
 use model::deployment::{Content, Deployment, SetRecord};
 use model::{Cluster, Phase, Unit};
-use records::{DEPLOYMENT_KINDS, RecordKind};
+use records::RecordKind;
 use unitfile::UnitName;
 
 use crate::error::ApiError;
@@ -129,7 +129,7 @@ pub(crate) async fn promote(
     body: JsonBody<PromoteRequest>,
 ) -> Result<Json<v2::Deployment>, ApiError> {
     let request = body.read().await?;
-    let cluster = api.deployment_records().await?;
+    let cluster = api.current_records().await?;
     let latest = record(&cluster, &set)?
         .latest()
         .map_or(0, |deployment| deployment.number);
@@ -183,7 +183,7 @@ pub(crate) async fn get(
         let revision = record(&cluster, &set)?.revision;
         return Ok(Either::Right(follow::stream(&api, set, number, revision)));
     }
-    let cluster = api.deployment_records().await?;
+    let cluster = api.current_records().await?;
     let described = worker::decode(move || {
         let described =
             unit_directory::describe(&cluster, &set, deployment(&cluster, &set, number)?);
@@ -201,7 +201,7 @@ pub(crate) async fn diff(
 ) -> Result<Json<SetDiff>, ApiError> {
     let from = query.first(param::From).map(parse_number).transpose()?;
     let to = query.first(param::To).map(parse_number).transpose()?;
-    let cluster = api.deployment_records().await?;
+    let cluster = api.current_records().await?;
     let diff = worker::plan(move || {
         let latest = record(&cluster, &set)?
             .latest()
@@ -239,12 +239,7 @@ impl Api {
         if jobs.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let kinds = [
-            RecordKind::DeploymentParts,
-            RecordKind::Files,
-            RecordKind::Sets,
-        ];
-        let cluster = self.read_records(&kinds).await?;
+        let cluster = self.current_records().await?;
         let withdrawn = |job: &Unit| Some((job.name.clone(), withdrawn_job(&cluster, job)?));
         Ok(jobs.into_iter().filter_map(withdrawn).collect())
     }
@@ -252,11 +247,6 @@ impl Api {
     async fn read_set(&self, set: &str) -> Result<Cluster, ApiError> {
         let read = self.wait_for(self.registry.set_snapshot(set)).await?;
         read.map_err(|error| ApiError::registry("reading the registry", &error))
-    }
-
-    /// Returns the records that deployments are planned with.
-    pub(super) async fn deployment_records(&self) -> Result<Arc<Cluster>, ApiError> {
-        self.current_records(DEPLOYMENT_KINDS).await
     }
 }
 

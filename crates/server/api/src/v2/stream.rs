@@ -2,10 +2,12 @@
 
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use futures_util::stream::{self, BoxStream, StreamExt};
+use records::Mirror;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -39,35 +41,29 @@ impl<T: 'static> LineSource for BoxStream<'static, Encoded<T>> {
 /// A large operation changes the records thousands of times. So after each call, the stream pauses
 /// for four times as long as the call has taken.
 pub(super) fn follow<T: 'static>(
-    api: &Api,
+    api: &Arc<Api>,
     revision: i64,
     look: impl FnMut(&mut Snapshot) -> ControlFlow<Encoded<T>, Encoded<T>> + Send + 'static,
 ) -> Lines<T> {
     // the state becomes `None` after `Break`
-    let first_pause = None;
-    let first_state = Some((api.mirror.get(), look, first_pause));
+    let first_state = Some((Arc::clone(api), api.feed(), look, None::<(Mirror, _)>));
     let lines = stream::unfold(first_state, move |state| async move {
-        let (mut mirror, mut look, pause) = state?;
-        match pause {
-            None => mirror.wait_for_revision(revision).await,
-            Some(pause) => {
+        let (api, feed, mut look, previous) = state?;
+        match previous {
+            None => feed.wait_for_revision(revision).await,
+            Some((mut mirror, pause)) => {
                 sleep(pause).await;
-                mirror.changed().await.ok()?;
+                mirror.changed().await;
             }
         }
-        // the query runs in the mirror's task, so it takes `look` along and hands it back
-        let query = mirror.query(move |snapshot| {
-            let started = Instant::now();
-            let flow = look(snapshot);
-            (flow, look, started.elapsed())
-        });
-        let (flow, look, elapsed) = query.await.ok()?;
-        match flow {
-            ControlFlow::Continue(lines) => {
-                let next_state = Some((mirror, look, Some(elapsed * 4)));
-                Some((lines, next_state))
+        let mirror = feed.reader();
+        let timed = |snapshot: &mut Snapshot| (Instant::now(), look(snapshot));
+        match api.look(timed).await {
+            (started, ControlFlow::Continue(lines)) => {
+                let previous = Some((mirror, started.elapsed() * 4));
+                Some((lines, Some((api, feed, look, previous))))
             }
-            ControlFlow::Break(lines) => Some((lines, None)),
+            (_, ControlFlow::Break(lines)) => Some((lines, None)),
         }
     });
     let lines = lines.filter(|encoded| std::future::ready(!encoded.bytes.is_empty()));

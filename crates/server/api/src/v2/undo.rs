@@ -36,7 +36,7 @@ pub(crate) async fn post(
     let request = body.read().await?;
     let name = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let (cluster, credentials) = (
-        api.deployment_records().await?,
+        api.current_records().await?,
         api.latest_credentials().await?,
     );
     let asked = request.clone();

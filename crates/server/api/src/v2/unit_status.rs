@@ -25,6 +25,26 @@ pub(super) fn unit_status(snapshot: &mut Snapshot, name: &str) -> UnitStatus {
     }
 }
 
+/// Whether the status of a unit changes only with its own records, the registrations of machines and
+/// the rollouts. That of any other unit depends on the scheduler's view, or on other units.
+pub(super) fn follows_from_own_records(cluster: &Cluster, name: &str) -> bool {
+    let mut states = cluster.unit_states.get(name).into_iter().flatten();
+    let is_troubled = states.any(|(_, state)| {
+        !state.problem.is_empty()
+            || state.activity().may_be_rescheduled()
+            || state.unmet_condition().is_some()
+    });
+    let is_settled = |unit: &Unit| {
+        let has_addresses = unit.requirements.iter().any(|it| !it.addresses.is_empty());
+        !has_addresses
+            && match cluster.targets.get(name) {
+                Some(machine) => cluster.machines.contains_key(machine),
+                None => unit.desired == DesiredState::Inactive || unit.name.is_template(),
+            }
+    };
+    !is_troubled && cluster.units.get(name).is_none_or(is_settled)
+}
+
 /// Returns the status without its name and states, or `None` if the unit does not exist.
 fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus> {
     let cluster = snapshot.cluster();

@@ -12,11 +12,13 @@ pub(crate) fn dump(
     agent: &Agent,
     membership: Option<&Membership>,
     engine: &leader::Status,
+    watches: &[String],
 ) -> String {
     let state = json!({
         "Member": membership.map(dump_membership),
         "Agent": dump_agent(agent),
         "Engine": dump_engine(engine),
+        "Watches": watches,
     });
     state.to_string()
 }

@@ -236,7 +236,7 @@ async fn global_unit_is_updated_machine_by_machine() {
         .schedule
         .values()
         .flat_map(|it| it.values());
-    assert!(assignments.clone().count() == 6 && assignments.clone().all(|it| it.hash == new));
+    assert_eq!(Vec::from_iter(assignments.map(|it| it.hash)), [new; 6]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -161,9 +161,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
                 .change_site(host, &change)
                 .await
                 .with_context(|| format!("Unable to change {host}"))?;
-            let front =
-                crate::front::settled(client, |domain| host_of_url(&domain.url) == Some(host))
-                    .await?;
+            let front = crate::front::settled(client, None, |domain| {
+                host_of_url(&domain.url) == Some(host)
+            })
+            .await?;
             output::print(&format!("Site {host} changed"));
             output::eprint(&domains::problem_lines(&front));
         }
@@ -233,7 +234,7 @@ pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
         .set_front(&settings)
         .await
         .context("Unable to enable the front")?;
-    let front = crate::front::settled(client, |_| false).await?;
+    let front = crate::front::settled(client, None, |_| false).await?;
     ensure!(
         front.settings.ports() == settings.ports(),
         "The front keeps its ports: other ports need Flotilla 1.5.0 on all machines"

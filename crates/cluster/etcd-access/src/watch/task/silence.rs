@@ -72,7 +72,7 @@ impl WatchTask {
                 .with_keys_only()
                 .with_limit(1),
         ];
-        let Range { start, end } = &self.range;
+        let Range { start, end } = &*self.range;
         let reads =
             reads.map(|options| TxnOp::get(start.clone(), Some(options.with_range(end.clone()))));
         let response = self

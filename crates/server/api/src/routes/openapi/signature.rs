@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::author::Author;
 use crate::error::ApiError;
 use crate::judge::Judge;
+use crate::page_cache::Connection;
 use crate::query::{Parameters, Query};
 use crate::reach::Reach;
 use crate::request::JsonBody;
@@ -77,6 +78,7 @@ pub(crate) trait Input: 'static {
 impl Input for Author {}
 impl Input for HeaderMap {}
 impl Input for Reach {}
+impl Input for Connection {}
 impl Input for Judge {}
 /// For passing a request on to another member.
 impl Input for Uri {}

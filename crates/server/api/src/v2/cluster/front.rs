@@ -27,11 +27,8 @@ pub(crate) async fn get(
     query: Query<(param::Set, param::Traffic, param::History, param::Visit)>,
     uri: Uri,
 ) -> Result<Json<FrontStatus>, ApiError> {
-    let mut front = status(&api, records(&api).await?, &reach).await?;
     let set = query.first(param::Set);
-    front
-        .domains
-        .retain(|domain| set.is_none_or(|set| domain.set == set));
+    let mut front = status(&api, records(&api).await?, &reach, set).await?;
     if query.is_on(param::Traffic) {
         let with_history = Vec::from_iter(query.all(param::History).map(str::to_owned));
         traffic::add_counts(&api, &mut front, &with_history, &uri).await?;
@@ -234,6 +231,7 @@ pub(super) async fn diagnose(api: &Api, reach: &Reach) -> Option<FrontStatus> {
         api,
         records(api).await.ok().filter(Records::is_enabled)?,
         reach,
+        None,
     )
     .await
     .ok()
@@ -249,11 +247,30 @@ async fn records(api: &Api) -> Result<Records, ApiError> {
     }
 }
 
-async fn status(api: &Api, records: Records, reach: &Reach) -> Result<FrontStatus, ApiError> {
+/// Describes the front with the domains of one set, or with all domains.
+async fn status(
+    api: &Api,
+    records: Records,
+    reach: &Reach,
+    set: Option<&str>,
+) -> Result<FrontStatus, ApiError> {
     let described = api.query(move |snapshot| {
-        let (cluster, now) = (snapshot.cluster(), clock::unix_time());
-        let mut status = Front::new(records, cluster).status(cluster, now.as_secs());
-        let silent = diagnosis::silent_backends(cluster, now);
+        let (cluster, table) = snapshot.front_table(&records);
+        // the empty name stands for the domains that belong to no set
+        let relevant = match set.filter(|set| !set.is_empty()) {
+            Some(set) => table.excerpt_for_set(cluster, set),
+            None => cluster.clone(),
+        };
+        let (front, now) = (
+            Front::from_table(records, table.entries()),
+            clock::unix_time(),
+        );
+        let mut status = front.status(&relevant, now.as_secs());
+        status
+            .domains
+            .retain(|domain| set.is_none_or(|set| domain.set == set));
+        let is_relevant = |unit: &_| relevant.unit_states.contains_key(unit);
+        let silent = diagnosis::silent_backends(cluster, &is_relevant, now);
         for (unit, gets_requests) in status
             .domains
             .iter_mut()

@@ -76,7 +76,7 @@ pub(crate) async fn plan(
         caller,
         judge.for_dry_run(is_dry_run),
     )?;
-    let cluster = api.deployment_records().await?;
+    let cluster = api.current_records().await?;
     let unsupported = check_releases(&cluster).err();
     let mut described = submission.plan(&api, cluster).await?.described;
     if let Some(error) = unsupported {
@@ -201,7 +201,7 @@ impl Submission {
     /// Returns the plan of the request. Records its deployment, unless this is a dry run.
     async fn answer(&self, api: &Api, is_dry_run: bool) -> Result<Json<v2::Plan>, ApiError> {
         let described = if is_dry_run {
-            let cluster = api.deployment_records().await?;
+            let cluster = api.current_records().await?;
             self.plan(api, cluster).await?.described
         } else {
             self.record(api).await?
@@ -212,7 +212,7 @@ impl Submission {
     /// Plans the request and records its deployment.
     async fn record(&self, api: &Api) -> Result<v2::Plan, ApiError> {
         for _ in 0..MAX_ATTEMPTS {
-            let cluster = api.deployment_records().await?;
+            let cluster = api.current_records().await?;
             check_releases(&cluster)?;
             let planned = self.plan(api, cluster).await?;
             let plan = &planned.plan.deployment;

@@ -1,6 +1,7 @@
 //! The progress of a deployment as a stream: a line for each change, until the deployment has ended.
 
 use std::ops::ControlFlow::{Break, Continue};
+use std::sync::Arc;
 
 use api_types::v2;
 use model::Progress;
@@ -11,9 +12,14 @@ use crate::v2::stream::follow;
 
 /// Streams a deployment that the records have at `revision`. Each line has the units whose progress has
 /// changed.
-pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Lines<v2::Deployment> {
+pub(super) fn stream(
+    api: &Arc<Api>,
+    set: String,
+    number: u64,
+    revision: i64,
+) -> Lines<v2::Deployment> {
     let (mut content, mut header, mut progress) = (None, None, Vec::new());
-    let mut last_revisions = None;
+    let mut known = None;
     follow(api, revision, move |snapshot| {
         let cluster = snapshot.cluster();
         let Some(deployment) = cluster
@@ -24,9 +30,11 @@ pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Line
             return Break(Encoded::default());
         };
         // skip the work unless the set or a rollout has changed: unit states change far more often
-        let rollouts = cluster.rollouts.values().map(|rollout| rollout.revision);
-        let revisions = (cluster.sets[&*set].revision, rollouts.len(), rollouts.max());
-        if last_revisions.replace(revisions) == Some(revisions) {
+        let revision = cluster.sets[&*set].revision;
+        let previous = known.replace((revision, cluster.rollouts.clone()));
+        if previous
+            .is_some_and(|(seen, rollouts)| seen == revision && rollouts.is_same(&cluster.rollouts))
+        {
             return Continue(Encoded::default());
         }
         // treat lost content as empty: the leader ends such a deployment, and with it this stream

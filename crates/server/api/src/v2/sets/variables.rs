@@ -23,7 +23,7 @@ pub(crate) async fn list(
     reach: Reach,
     Path(set): Path<String>,
 ) -> Result<Json<Vec<Variable>>, ApiError> {
-    let cluster = api.deployment_records().await?;
+    let cluster = api.current_records().await?;
     let mut credentials = api.latest_credentials().await?;
     credentials.retain(|credential| reach.contains(&credential.name));
     let mut environment = Environment::new(&cluster, &set, &KnownCredentials::new(credentials));

@@ -10,7 +10,7 @@ use model::deployment::{CredentialAction, DeploymentStep, Write};
 use model::requirements::instance_file;
 use model::rollout::{RolloutStep, needs_rollout};
 use model::{Cluster, FileRecord, RecordChange, Rollout, UnitRecord, Version};
-use operations::{DeploymentPlanner, RolloutPlanner, withdrawn_credentials};
+use operations::{DeploymentPlan, DeploymentPlanner, RolloutPlanner, withdrawn_credentials};
 use unitfile::{Hash, UnitFile};
 
 use super::SET;
@@ -27,7 +27,8 @@ pub(super) struct World {
     /// The latest versions.
     pub(super) credentials: Credentials,
     pub(super) machines: Machines,
-    pub(super) deployments: DeploymentPlanner,
+    /// The second planner checks each group in each plan.
+    pub(super) deployments: [DeploymentPlanner; 2],
     pub(super) rollouts: RolloutPlanner,
     /// Whether each leader dies after its first write for a deployment.
     leaders_die: bool,
@@ -81,7 +82,7 @@ impl World {
     /// Does what fleetctl and the API do for `fleetctl credential set`.
     pub(super) fn set_credential(&mut self, name: &str, version: &str) {
         self.credentials.insert(name.to_owned(), version.to_owned());
-        for unit in self.cluster().units.clone().into_values() {
+        for (_, unit) in self.cluster().units.clone() {
             let file = &self.cluster().files[&unit.hash].file;
             if used_credentials(file).iter().all(|it| it.name != name) {
                 continue;
@@ -177,6 +178,19 @@ impl World {
         panic!("the deployment does not end:\n{}", self.output);
     }
 
+    /// Plans the deployments, and checks that dormant groups make no difference.
+    fn plan_deployments(&mut self) -> DeploymentPlan {
+        let ([usual, awake], cluster) = (&mut self.deployments, &self.test.cluster);
+        // registrations that were written again wake all groups
+        let registered_again = Cluster {
+            machines: cluster.machines.clone().into_iter().collect(),
+            ..cluster.clone()
+        };
+        let plan = usual.plan(cluster, &self.test.context);
+        assert_eq!(plan, awake.plan(&registered_again, &self.test.context));
+        plan
+    }
+
     /// Lets each planner and each machine act once. Returns what has happened, and when to look again.
     fn plan(&mut self) -> (Vec<String>, Option<Duration>) {
         let schedule = scheduler::plan(self.cluster(), &self.test.context);
@@ -187,9 +201,7 @@ impl World {
         {
             self.apply(change);
         }
-        let deployments = self
-            .deployments
-            .plan(&self.test.cluster, &self.test.context);
+        let deployments = self.plan_deployments();
         let events = deployments.steps.iter().flat_map(|step| &step.events);
         let mut lines: Vec<String> = events
             .map(|it| format!("{}: {}", it.kind, it.reason))

@@ -70,9 +70,9 @@ impl Judge {
         change: Change,
         mut findings: Vec<Finding>,
     ) -> Result<Vec<Warning>, ApiError> {
-        if !change.edits.is_empty()
-            && !admission::is_contained(&*self.api.current_records().await?, &change)
-        {
+        if !change.edits.is_empty() && !self.is_contained(&change).await? {
+            // the simulator takes its records from the mirror, which must be current
+            self.api.current_records().await?;
             let (simulator, context) = (self.api.simulator(), self.api.plan_context());
             let judged = worker::judge(move || {
                 let (simulator, mirror) = &mut *simulator.lock();
@@ -99,6 +99,20 @@ impl Judge {
             return Err(ApiError::conflict(refusal));
         }
         Ok(warnings)
+    }
+
+    /// Whether a change certainly gets neither a warning nor a refusal, so that the full check can
+    /// be skipped.
+    ///
+    /// While thousands of units start, the mirror may be seconds behind, and the requests for further
+    /// units would time out if each waited for it. Only a strict or limited caller waits that long.
+    async fn is_contained(&self, change: &Change) -> Result<bool, ApiError> {
+        let cluster = if self.policy.strict || self.reach.is_limited() {
+            self.api.current_records().await?
+        } else {
+            Arc::new(self.api.recent_feed().await?.cluster())
+        };
+        Ok(admission::is_contained(&cluster, change))
     }
 
     /// Returns findings about the processes that write to a volume without belonging to its units.

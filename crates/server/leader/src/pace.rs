@@ -13,7 +13,7 @@ const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A step of a deployment writes the states of all its groups. The next step waits this long for each
 /// group, so that a large deployment advances in batches, and not with the state of each unit.
-const STEP_INTERVAL_PER_GROUP: Duration = Duration::from_micros(100);
+const STEP_INTERVAL_PER_GROUP: Duration = Duration::from_millis(1);
 const MAX_STEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The earliest times of the next plans, by the leader's clock.

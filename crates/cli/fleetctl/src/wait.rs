@@ -40,7 +40,7 @@ pub(crate) use deployment::{until_deployment_begins, until_deployment_ends};
 pub(crate) use failure::request_refused;
 pub(crate) use operation::until_operation_ends;
 pub(crate) use outcome::Goal;
-pub(crate) use turn::{after_deployments, after_deployments_of_credential, until_created};
+pub(crate) use turn::{after_deployments, after_deployments_of_credential, until_deployed};
 pub(crate) use units::Wait;
 
 /// The unit of `--block-attempts`.

@@ -32,8 +32,6 @@ pub enum RecordKind {
     Conditions,
     /// Machines that get no new units.
     Cordons,
-    /// The contents of deployments.
-    DeploymentParts,
     /// Units that were destroyed and whose removal has not been ordered yet.
     Destroyed,
     /// Unit files. Without them, the units in the snapshot have no requirements.
@@ -334,7 +332,6 @@ impl Registry {
             RecordKind::Checks => keyspace.range::<model::condition::Checks>(),
             RecordKind::Conditions => keyspace.range::<model::condition::Condition>(),
             RecordKind::Cordons => keyspace.range::<records::Cordon>(),
-            RecordKind::DeploymentParts => keyspace.range::<model::deployment::Content>(),
             RecordKind::Destroyed => keyspace.range::<records::Destroyed>(),
             RecordKind::Files => keyspace.range::<records::File>(),
             RecordKind::ForgottenMachines => keyspace.range::<records::Forgotten>(),

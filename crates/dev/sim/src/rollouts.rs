@@ -100,7 +100,7 @@ async fn request(
         order: None,
         turn: 0,
         pause: None,
-        urgent: false,
+        is_out_of_service: false,
         targets: snapshot.cluster.units.values().map(target).collect(),
         revision: 0,
         unknown_fields: model::UnknownFields::default(),

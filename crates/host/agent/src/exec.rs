@@ -36,7 +36,7 @@ use crate::failure::with_causes;
 use crate::unit_context::read_drop_ins;
 use crate::unit_files::exec::PREFIX;
 use command::{Command, ServiceFile};
-use service::{Service, Texts};
+use service::{Origin, Service, Texts};
 use streams::Streams;
 
 const NO_CONTAINER: &str = "none of its containers is known to run; leave out --container";
@@ -165,10 +165,14 @@ impl Agent {
         let execution = self.systemd.execution(service.unit).await;
         let execution = execution.map_err(|error| ExecError::of(&error))?;
         let drop_ins = read_drop_ins(&execution.drop_ins).map_err(ExecError)?;
+        let origin = Origin {
+            file: &version.file,
+            drop_ins: &drop_ins,
+            execution: &execution,
+        };
         let Some(quadlet) = Quadlet::of(&version.file) else {
-            let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
             if !service.start.container {
-                return Ok(service.on_machine(&files, &execution));
+                return Ok(service.on_machine(&origin));
             }
             let containers = systemd::running_containers(service.unit.as_str());
             // the container of `ExecStart=` starts after those of `ExecStartPre=`
@@ -177,20 +181,19 @@ impl Agent {
                 .max_by_key(|(_, processes)| processes.iter().min());
             let (container, _) = latest.ok_or(ExecError(NO_CONTAINER.to_owned()))?;
             let (engine, name) = (&engine_path(container.engine.program())?, container.name());
-            return Ok(service.in_container(engine, name, &files, &execution));
+            return Ok(service.in_container(engine, name, &origin));
         };
         if quadlet.kind() != QuadletKind::Container {
             let message = format!("{} is no container; name a .container", quadlet.name);
             return Err(ExecError(message));
         }
         if execution.main_pid != 0 && !quadlet.is_job() && !service.start.separate {
-            let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
             let podman = format!(
                 "{} {}",
                 engine_path("podman")?,
                 quadlet.values("GlobalArgs").join(" ")
             );
-            return Ok(service.in_container(&podman, &quadlet.podman_name(), &files, &execution));
+            return Ok(service.in_container(&podman, &quadlet.podman_name(), &origin));
         }
         let container = quadlet.for_command(service.id, &service.run_arguments());
         let generated = self.containers.service(service.unit, &container).await;
@@ -199,8 +202,8 @@ impl Agent {
         let generated = generated.replace(SECRET_PREFIX, &format!("{}-", service.id));
         let generated =
             UnitFile::parse(generated.as_bytes()).map_err(|error| ExecError::of(&error))?;
-        let files = Vec::from_iter([&generated].into_iter().chain(&drop_ins));
-        Ok(service.in_new_container(&files, &execution))
+        let file = &generated;
+        Ok(service.in_new_container(&Origin { file, ..origin }))
     }
 }
 

@@ -60,7 +60,7 @@ impl Asker {
             Question::Fetch => self.fetches(&units).await,
             Question::Desired => self.desired_states(&units).await,
             Question::ReadySince => self.ready_times(&units).await,
-            Question::Urgency => self.urgencies(&units).await,
+            Question::OutOfService => self.are_out_of_service(&units).await,
             Question::Listing => self.listings(&units).await,
             Question::Peers => self.peers(&units).await,
             Question::ForeignServer(port) => Ok(vec![self.foreign_server(port).await; units.len()]),
@@ -167,14 +167,14 @@ impl Asker {
         Ok(units.iter().map(answer).collect())
     }
 
-    async fn urgencies(&self, units: &[UnitName]) -> Answers {
+    async fn are_out_of_service(&self, units: &[UnitName]) -> Answers {
         let services = units.iter().map(Rollout::service);
         let stored = self.registry.rollouts(services.clone().collect()).await?;
         let answer = |service| {
             let rollout = stored
                 .get(&service)
                 .and_then(|stored| stored.rollout.as_ref());
-            Answer::Urgent(rollout.is_some_and(|rollout| rollout.urgent && rollout.is_active()))
+            Answer::OutOfService(rollout.is_some_and(|rollout| rollout.is_out_of_service && rollout.is_active()))
         };
         Ok(services.map(answer).collect())
     }

@@ -73,11 +73,11 @@ pub struct Rollout {
     /// Whether the rollout stops at its canary, until its deployment is promoted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<Pause>,
-    /// Whether the targets serve no clients: the stand-ins of a blue-green update have taken over,
-    /// or their server has a new password that they lack. They then change as fast as the
+    /// Whether the old version serves no clients: the doubles of a blue-green update have taken over,
+    /// or its server has a new password that it lacks. The targets then change as fast as the
     /// disruption budget allows, and without `StopDelaySec=`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub urgent: bool,
+    #[serde(rename = "urgent", default, skip_serializing_if = "is_default")]
+    pub is_out_of_service: bool,
     /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that
     /// is based on an earlier one fails.
     #[serde(skip)]

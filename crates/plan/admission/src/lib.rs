@@ -14,7 +14,7 @@
 //! | `neighbors` | guards: units that the request does not name, and their volumes, names and ports |
 //! | `removals` | guards: domains and dependencies that the request takes away |
 //! | `replacements` | guard: a circle of `Replaces=` |
-//! | `contained` | the everyday changes that cannot have findings, and need no plan |
+//! | `harmless` | the everyday changes that cannot have findings, and need no plan |
 //!
 //! The policy is [`WarningPolicy::verdict`](api_types::warning::WarningPolicy::verdict). The files of a
 //! deployment have further guards in `unit-directory`.
@@ -23,7 +23,7 @@
 
 mod change;
 mod closed_volumes;
-mod contained;
+mod harmless;
 mod data;
 mod dependencies;
 mod disruption;
@@ -41,7 +41,7 @@ use unitfile::{UnitFile, UnitName};
 
 pub use change::{Change, Edit, Source};
 pub use closed_volumes::ClosedVolume;
-pub use contained::is_contained;
+pub use harmless::is_harmless;
 use effects::Effects;
 
 const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 15] = [

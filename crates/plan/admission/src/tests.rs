@@ -16,7 +16,7 @@ use test_cluster::{TestCluster, machine_id, option, unit};
 use unitfile::UnitFile;
 
 use crate::effects::options;
-use crate::{Change, Edit, is_contained, judge};
+use crate::{Change, Edit, is_harmless, judge};
 
 #[test]
 fn verdicts_match_scenarios() {
@@ -79,8 +79,8 @@ fn verdict(test: &TestCluster, caller: &str, edits: &str) -> String {
             .filter(|_| caller == "strict-cluster")
             .map_or(Ok(warnings), Err)
     });
-    if is_contained(&test.cluster, &change) {
-        assert_eq!(verdict, Ok(Vec::new()), "{edits} counts as contained");
+    if is_harmless(&test.cluster, &change) {
+        assert_eq!(verdict, Ok(Vec::new()), "{edits} counts as harmless");
         return "done, without a plan\n".to_owned();
     }
     match verdict {

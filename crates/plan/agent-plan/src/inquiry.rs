@@ -28,8 +28,8 @@ pub enum Question {
     Peers,
     /// Since when has it been ready on any machine?
     ReadySince,
-    /// Is its rollout [urgent](model::Rollout::urgent)?
-    Urgency,
+    /// Does its rollout find the old version [out of service](model::Rollout::is_out_of_service)?
+    OutOfService,
     /// Do the records still send requests to this machine's copy?
     Listing,
     /// Does a program of the machine itself listen on this port of the unit?
@@ -51,8 +51,8 @@ pub enum Answer {
     Peers(Peers),
     /// The Unix time since which a copy has been ready; none if no copy is.
     ReadySince(Option<u64>),
-    /// Whether the rollout is urgent.
-    Urgent(bool),
+    /// Whether the old version serves no clients.
+    OutOfService(bool),
     /// Whether the records have the copy as ready, and not as withdrawn.
     Listed(bool),
     /// Whether a program that is no unit of the cluster has the port.
@@ -75,7 +75,7 @@ impl Question {
                 first: Duration::from_millis(10),
                 longest: Duration::from_millis(200),
             },
-            Question::Desired | Question::Urgency => constant(Duration::from_secs(1)),
+            Question::Desired | Question::OutOfService => constant(Duration::from_secs(1)),
             Question::Peers | Question::ReadySince => Pauses {
                 first: Duration::from_secs(1),
                 longest: Duration::from_secs(4),

@@ -15,8 +15,7 @@ use crate::unit::Unit;
 
 /// Returns the services whose readiness would give a unit another start.
 pub(crate) fn awaited(unit: &Unit, basis: Basis, now: Duration) -> impl Iterator<Item = &UnitName> {
-    // count only this agent's starts: the time of an earlier agent's start is unknown (zero)
-    let is_own_start = unit.launch.at.is_some_and(|at| !at.unix.is_zero());
+    let is_own_start = unit.launch.own_start().is_some();
     let has_failed_early = is_own_start && unit.launch.is_recent(now) && unit.has_failed();
     let may_start = basis == Basis::Confirmed && unit.goal.intent.is_run();
     let spec = unit.spec();
@@ -35,15 +34,15 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
         }
     };
     for (name, unit) in &mut state.units {
-        let latest = awaited(unit, state.basis, now)
-            .filter_map(ready_since)
-            .max();
-        let started = unit.launch.at.map(|at| at.unix.as_secs());
-        // Start again if a service has become ready since the failed start, but only once for each
-        // such time. Otherwise a clock that is ahead on the other machine would cause a series of
-        // starts.
-        if latest >= started && latest > unit.dependency_ready_at {
-            unit.dependency_ready_at = latest;
+        let ready_times = awaited(unit, state.basis, now).filter_map(ready_since);
+        let (Some(ready_at), Some(started_at)) = (ready_times.max(), unit.launch.own_start()) else {
+            continue;
+        };
+        // each time counts once, or a clock that is ahead on the other machine would cause a series
+        // of starts
+        let has_counted = unit.dependency_ready_at.is_some_and(|counted| ready_at <= counted);
+        if ready_at >= started_at && !has_counted {
+            unit.dependency_ready_at = Some(ready_at);
             unit.start_again(now);
             state.notes.push((name.clone(), Note::NotLaunched));
             state.changed.insert(name.clone());

@@ -232,9 +232,8 @@ impl<'a> Instances<'a> {
         else {
             return self.cluster.is_removal_ordered(machine, unit);
         };
-        // the old version of an urgent rollout serves no clients, so a ready target counts as
-        // available even while it is on trial
-        let is_urgent = matches!(self.cause, Cause::Rollout(rollout) if rollout.urgent && rollout.failure.is_none());
+        // while the old version serves no clients, a ready target counts as available even on trial
+        let is_out_of_service = matches!(self.cause, Cause::Rollout(rollout) if rollout.is_out_of_service && rollout.failure.is_none());
         let is_on_trial = self
             .target(unit, machine)
             .is_some_and(|(_, target)| target.state.is_on_trial());
@@ -244,7 +243,7 @@ impl<'a> Instances<'a> {
             .is_some_and(|order| order.verb == Verb::Restart && state.order.serial < order.serial);
         self.is_stopped_by_plan(unit, machine)
             || self.cluster.is_data_being_replaced(unit)
-            || (is_on_trial && !is_urgent)
+            || (is_on_trial && !is_out_of_service)
             || awaits_new_version
             || awaits_restart
     }

@@ -7,7 +7,7 @@
 //! | `rollout` | which running unit gets its new version next | `tests/scenarios/rollouts` |
 //! | `maintenance` | the next step of a reboot, and which units return to a machine | `tests/scenarios/maintenance` |
 //!
-//! All of them judge units with `observe`, and stop them only when the crate `disruption-budget` agrees. `urgency`
+//! All of them judge units with `observe`, and stop them only when the crate `disruption-budget` agrees. `lockout`
 //! finds the clients that a new password of their server has locked out.
 //!
 //! The crate is pure: no clock, no randomness, no I/O. `UPDATE=1 cargo test -p operations` rewrites the
@@ -19,7 +19,7 @@ mod observe;
 mod operation;
 mod planner;
 mod rollout;
-mod urgency;
+mod lockout;
 
 pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withdrawn_credentials};
 pub use maintenance::MaintenancePlanner;

@@ -56,7 +56,7 @@ use unitfile::UnitName;
 use crate::observe::{Memory, Observer};
 use crashes::Crashes;
 use scheduler::PlanContext;
-use stand_in::StandIns;
+use stand_in::{Cover, StandIns};
 use step::Step;
 use ties::{Slot, tied_services};
 pub use turn::may_change;
@@ -125,7 +125,7 @@ fn plan_together(
     let mut are_stand_ins_ready = true;
     for update in &mut updates {
         update.observe(observer, crashes);
-        are_stand_ins_ready &= update.has_cover(observer, stand_ins);
+        are_stand_ins_ready &= update.advance_cover(observer, stand_ins) != Cover::Missing;
     }
     let has_failed = updates.iter().any(|update| update.failure().is_some());
     spread_failure(&mut updates);

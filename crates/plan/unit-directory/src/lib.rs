@@ -90,7 +90,7 @@ pub use refusal::Refusal;
 pub use scale::{ScaleError, Scaling, scale};
 pub use similar_name::similar_name;
 pub use source_file::{CREDENTIALS, FileKind, SourceFile, SourcePart, is_optional_credential};
-pub use undo::{ServiceHistory, Undo, UndoError, is_undone_with};
+pub use undo::{RequestedDeployment, ServiceHistory, Undo, UndoError, is_undone_with};
 pub use unit_directory::UnitDirectory;
 pub use variables::{
     AssignmentError, Placeholder, Substituted, Unset, Variables, environment_warnings,

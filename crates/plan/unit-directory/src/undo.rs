@@ -24,21 +24,33 @@ pub struct ServiceHistory {
     pub units: Vec<(String, Vec<(UnitVersion, UnitFile)>)>,
     /// The latest rollout of the service.
     pub rollout: Option<Rollout>,
-    /// When the latest request for the unit's set was refused; 0 if it was not.
-    pub refused: u64,
+    /// When the latest request for the unit's set was refused, in seconds since the Unix epoch.
+    pub refused_at: Option<u64>,
     /// The latest deployment of that set, with its units.
     pub latest: Option<Deployment>,
-    /// The deployment of that set whose number the request has, or why it cannot be read.
-    pub numbered: Option<Result<Deployment, String>>,
+    /// The deployment of that set to which the request wants to return.
+    pub requested: RequestedDeployment,
     /// The present credentials.
     pub credentials: Vec<Credential>,
+}
+
+/// What is known about the deployment whose number a request has.
+#[derive(Debug, Default)]
+pub enum RequestedDeployment {
+    /// The request has no number, or the unit has no set.
+    #[default]
+    None,
+    /// It cannot be read, for this reason.
+    Unavailable(String),
+    /// The deployment, with its units.
+    Found(Box<Deployment>),
 }
 
 /// The return of a unit, or of a template with its instances, to an earlier version.
 #[derive(Debug)]
 pub struct Undo {
     /// The versions and the warnings, without `units`.
-    pub described: UnitUndo,
+    pub response: UnitUndo,
     /// The name of each unit with the file to submit.
     pub files: Vec<(String, UnitFile)>,
 }
@@ -79,12 +91,12 @@ pub fn is_undone_with(name: &UnitName, unit: &str) -> bool {
 
 impl Undo {
     fn new(present: &UnitVersion, previous: &UnitVersion, files: Vec<(String, UnitFile)>) -> Self {
-        let described = UnitUndo {
+        let response = UnitUndo {
             present: present.clone(),
             previous: previous.clone(),
             ..UnitUndo::default()
         };
-        Undo { described, files }
+        Undo { response, files }
     }
 
     /// Gives the earlier files the `present` version of each credential. Adds a note if the unit
@@ -103,11 +115,11 @@ impl Undo {
             *file = with_credential_versions(file, present);
         }
         let is_unchanged = self.files.iter().any(|(unit, file)| {
-            unit == name.as_str() && file.hash().to_string() == self.described.present.hash
+            unit == name.as_str() && file.hash().to_string() == self.response.present.hash
         });
         if is_unchanged {
             let note = "That version differs only in its credentials; --to names an earlier one";
-            self.described.warnings.push(Warning::note(note.to_owned()));
+            self.response.warnings.push(Warning::note(note.to_owned()));
         }
         Ok(())
     }
@@ -125,7 +137,7 @@ impl Undo {
             }
         }
         let warning = returning_credentials(returning);
-        self.described.warnings.extend(warning);
+        self.response.warnings.extend(warning);
     }
 }
 
@@ -148,9 +160,9 @@ impl ServiceHistory {
         // In `apply || undo`, the failed apply may have been rolled back already. The undo must
         // then change nothing, or it would also take back the last good version.
         let is_chosen = !request.to.is_empty() || !request.confirmed.is_empty();
-        undo.described.withdrawn =
-            !is_chosen && self.is_withdrawn(name, undo.described.present.time);
-        if !request.confirmed.is_empty() && request.confirmed != undo.described.previous.hash {
+        undo.response.withdrawn =
+            !is_chosen && self.is_withdrawn(name, undo.response.present.time);
+        if !request.confirmed.is_empty() && request.confirmed != undo.response.previous.hash {
             return Err(UndoError::NotConfirmed(name.clone()));
         }
         let versions = self
@@ -173,10 +185,10 @@ impl ServiceHistory {
             return undo;
         }
         let missing = |version: String| Err(UndoError::NoSuchVersion(name.clone(), version));
-        let deployment = match &self.numbered {
-            None => return missing(to.to_owned()),
-            Some(Err(reason)) => return Err(UndoError::NoDeployment(reason.clone())),
-            Some(Ok(deployment)) => deployment,
+        let deployment = match &self.requested {
+            RequestedDeployment::None => return missing(to.to_owned()),
+            RequestedDeployment::Unavailable(reason) => return Err(UndoError::NoDeployment(reason.clone())),
+            RequestedDeployment::Found(deployment) => deployment,
         };
         let unit = deployment
             .units
@@ -211,7 +223,7 @@ impl ServiceHistory {
                     )
                 })
         });
-        let by_refusal = self.refused > 0 && self.refused >= since;
+        let by_refusal = self.refused_at.is_some_and(|time| time >= since);
         by_rollout || by_deployment || by_refusal
     }
 }

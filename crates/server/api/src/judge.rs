@@ -70,7 +70,7 @@ impl Judge {
         change: Change,
         mut findings: Vec<Finding>,
     ) -> Result<Vec<Warning>, ApiError> {
-        if !change.edits.is_empty() && !self.is_contained(&change).await? {
+        if !change.edits.is_empty() && !self.is_harmless(&change).await? {
             // the simulator takes its records from the mirror, which must be current
             self.api.current_records().await?;
             let (simulator, context) = (self.api.simulator(), self.api.plan_context());
@@ -106,13 +106,13 @@ impl Judge {
     ///
     /// While thousands of units start, the mirror may be seconds behind, and the requests for further
     /// units would time out if each waited for it. Only a strict or limited caller waits that long.
-    async fn is_contained(&self, change: &Change) -> Result<bool, ApiError> {
+    async fn is_harmless(&self, change: &Change) -> Result<bool, ApiError> {
         let cluster = if self.policy.strict || self.reach.is_limited() {
             self.api.current_records().await?
         } else {
             Arc::new(self.api.recent_feed().await?.cluster())
         };
-        Ok(admission::is_contained(&cluster, change))
+        Ok(admission::is_harmless(&cluster, change))
     }
 
     /// Returns findings about the processes that write to a volume without belonging to its units.
@@ -162,7 +162,7 @@ impl Judge {
             )?;
         }
         let change =
-            worker::decode(move || Change::of(requests.iter().flat_map(UnitRequest::edits)))
+            worker::compute(move || Change::of(requests.iter().flat_map(UnitRequest::edits)))
                 .await?;
         for edit in &change.edits {
             if let Edit::Store(unit, file, _) = edit {

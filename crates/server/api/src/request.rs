@@ -63,7 +63,7 @@ impl<T: Send + 'static> JsonBody<T> {
         decode: fn(&[u8]) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
         let body = read_up_to(max_bytes, self.0).await?;
-        worker::decode(move || decode(&body)).await?
+        worker::compute(move || decode(&body)).await?
     }
 
     /// Reads the body as fleet 1.0 does.

@@ -6,10 +6,10 @@ use tokio::sync::Semaphore;
 
 use super::error::ApiError;
 
-/// Maximum number of request bodies that are decoded and validated at a time.
-static DECODERS: Semaphore = Semaphore::const_new(2);
+/// Maximum number of requests that are decoded, validated or prepared at a time.
+static GENERAL: Semaphore = Semaphore::const_new(2);
 
-/// Maximum number of plans that are computed for requests at a time. Each uses a whole processor.
+/// Maximum number of the scheduler's plans that are computed for requests at a time. Each uses a whole processor.
 static PLANNERS: Semaphore = Semaphore::const_new(1);
 
 /// Changes are judged one at a time, with one cache. They do not wait for the plans of viewers.
@@ -18,14 +18,14 @@ static JUDGES: Semaphore = Semaphore::const_new(1);
 /// Maximum number of requests that measure units at a time.
 static METERS: Semaphore = Semaphore::const_new(2);
 
-/// Decodes or validates a request.
-pub(super) async fn decode<T: Send + 'static>(
+/// Does any work that has no limit of its own below, such as decoding a body or planning a deployment.
+pub(super) async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    run(&DECODERS, work).await
+    run(&GENERAL, work).await
 }
 
-/// Computes a plan that is not carried out.
+/// Computes a plan of the scheduler that is not carried out.
 pub(super) async fn plan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {

@@ -451,7 +451,7 @@ async fn decide(
         .iter()
         .map(|&i| (i, units.get(&requests[i].name).map(|unit| unit.hash)))
         .collect();
-    worker::decode(move || {
+    worker::compute(move || {
         stored_files
             .into_iter()
             .map(|(i, stored_file)| (i, requests[i].to_change(stored_file)))

@@ -31,7 +31,7 @@ mod upgrade;
 use std::time::Duration;
 
 pub(crate) use handoff::{Handoff, LeaseService};
-pub use renewal::{Grants, bridge, renew};
+pub use renewal::{Grants, renew, renew_inherited};
 pub use service::serve;
 pub use upgrade::prepare_upgrade;
 

@@ -34,7 +34,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut name = typed.name.clone();
     let mut found = client.unit(&name).await;
     if matches!(found, Ok(None)) {
-        wait::until_created(client, &[typed]).await;
+        wait::until_deployed(client, &[typed]).await;
         // scripts for fleet 1.0 use `cat` to find out whether a unit exists
         if stdout().is_terminal() {
             name = wider::find_service(client, argument, |_| true).await?.name;

@@ -64,7 +64,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut missing = parse_arguments(client.namespace(), &options.units);
     missing.retain(|argument| !units.iter().any(|unit| argument.matches(&unit.name)));
     if !missing.is_empty() {
-        wait::until_created(client, &missing).await;
+        wait::until_deployed(client, &missing).await;
         units = client.units().await.context(failed)?;
     }
     let selection = for_list(client, &options.units).await?;

@@ -91,7 +91,7 @@ async fn show_application(
     let mut found = wider::find_target(client, argument).await;
     if !matches!(found, Ok(None)) {
         // a deployment may be about to create a unit with this name
-        wait::until_created(client, std::slice::from_ref(argument)).await;
+        wait::until_deployed(client, std::slice::from_ref(argument)).await;
         if argument.has_valid_name() && client.unit(&argument.name).await?.is_some() {
             found = Ok(None);
         }
@@ -182,7 +182,7 @@ async fn find_units(
     if !is_missing {
         return units;
     }
-    wait::until_created(client, &[UnitArgument::new(client.namespace(), name)]).await;
+    wait::until_deployed(client, &[UnitArgument::new(client.namespace(), name)]).await;
     find().await
 }
 

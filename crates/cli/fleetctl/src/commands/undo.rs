@@ -200,7 +200,7 @@ async fn undo_unit(
                 Err(UndoError::NoSuchUnit) => {
                     return Err(unit_not_found(client, &argument).await);
                 }
-                planned => planned.map(|plan| (plan.described, Some(plan.files)))?,
+                planned => planned.map(|plan| (plan.response, Some(plan.files)))?,
             }
         }
         Err(ClientError::Api { code: 404, .. }) => {

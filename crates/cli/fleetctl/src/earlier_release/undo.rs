@@ -5,7 +5,7 @@ use api_types::v2::UnitUndoRequest;
 use client::{CONCURRENT_REQUESTS, Client, ClientError, version_file};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use model::Rollout;
-use unit_directory::{ServiceHistory, Undo, UndoError, is_undone_with};
+use unit_directory::{RequestedDeployment, ServiceHistory, Undo, UndoError, is_undone_with};
 use unitfile::UnitName;
 
 /// Plans with the same code as the server. Fails if the history cannot be read.
@@ -46,7 +46,7 @@ async fn history(
     let sets = client.brief_sets().await?;
     let own = units.iter().find(|unit| unit.name == name.as_str());
     if let Some(set) = own.and_then(|unit| sets.iter().find(|set| set.name == unit.set)) {
-        history.refused = set.refused;
+        history.refused_at = Some(set.refused).filter(|time| *time > 0);
         if let Some(latest) = set
             .deployment
             .as_ref()
@@ -55,8 +55,10 @@ async fn history(
             history.latest = Some(client.deployment(&set.name, latest.number).await?);
         }
         if let Some(number) = number {
-            let deployment = client.deployment(&set.name, number).await;
-            history.numbered = Some(deployment.map_err(|error| error.to_string()));
+            history.requested = match client.deployment(&set.name, number).await {
+                Ok(deployment) => RequestedDeployment::Found(deployment.into()),
+                Err(error) => RequestedDeployment::Unavailable(error.to_string()),
+            };
         }
     }
     Ok(history)

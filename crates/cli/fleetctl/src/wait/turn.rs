@@ -1,5 +1,14 @@
 //! Holds a command back while a deployment has yet to change its units. After `apply --no-block`, the
 //! next command of a script then has the effect that it has after `apply`.
+//!
+//! | the command | waits for a deployment | for at most |
+//! |---|---|---|
+//! | changes units | until it has changed them | `--block-attempts` |
+//! | the same, on a terminal or with `--no-block` | until it has begun to create them | `--block-attempts` |
+//! | reads units that do not exist, in a script | until it has started them | [`READ_LIMIT`] |
+//! | sets a credential | until it has ended | `--block-attempts` |
+//!
+//! Each wait also ends when the deployment [stalls](STALL_TIME).
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr};
@@ -16,10 +25,9 @@ use tokio::time::timeout;
 use crate::args::Blocking;
 use crate::unit_argument::{UnitArgument, is_selected};
 
-/// How long a command for existing units waits for a deployment that makes no progress. It then
-/// goes ahead, because it may be what repairs the deployment. Longer than the default of
-/// `UpdateSettleSec=`.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// A deployment that makes no progress for this long has stalled. The command then goes ahead,
+/// because it may be the repair. Longer than the default of `UpdateSettleSec=`.
+const STALL_TIME: Duration = Duration::from_secs(15);
 
 /// How long a command that only reads waits for a deployment.
 const READ_LIMIT: Duration = Duration::from_secs(60);
@@ -37,20 +45,20 @@ pub(crate) async fn after_deployments(
         WaitFor::AnyChange
     };
     for deployment in in_progress(client).await {
-        let _ = timeout(limit(blocking), after(client, &deployment, units, wait_for)).await;
+        let _ = timeout(limit(blocking), after_units(client, &deployment, units, wait_for)).await;
     }
 }
 
-/// For a command that only reads, and has not found these units: waits for a deployment that has yet to
-/// create them. A script waits for up to a minute, a terminal not at all.
-pub(crate) async fn until_created(client: &Client, units: &[UnitArgument]) {
+/// For a command that only reads, and has not found these units: waits until a deployment has created
+/// and started them. A script waits for up to a minute, a terminal not at all.
+pub(crate) async fn until_deployed(client: &Client, units: &[UnitArgument]) {
     if stderr().is_terminal() {
         return;
     }
     for deployment in in_progress(client).await {
         let _ = timeout(
             READ_LIMIT,
-            after(client, &deployment, units, WaitFor::AnyChange),
+            after_units(client, &deployment, units, WaitFor::AnyChange),
         )
         .await;
     }
@@ -79,7 +87,7 @@ async fn after_credential(
         return Ok(());
     }
     let mut watch = follow(client, set, *number).await?;
-    while let Ok(changes) = timeout(PATIENCE, watch.next()).await {
+    while let Ok(changes) = timeout(STALL_TIME, watch.next()).await {
         if changes?.iter().any(Deployment::has_ended) {
             return Ok(());
         }
@@ -125,7 +133,7 @@ struct OpenUnit {
 }
 
 /// Waits until one deployment has changed these units, has ended, or has stalled.
-async fn after(
+async fn after_units(
     client: &Client,
     Deployment { set, number, .. }: &Deployment,
     units: &[UnitArgument],
@@ -164,12 +172,11 @@ async fn after(
             Some(watch) => watch,
             None => watch.insert(follow(client, set, *number).await?),
         };
-        let limit = if awaits_creation {
-            Duration::MAX
+        let changes = if awaits_creation {
+            watch.next().await
+        } else if let Ok(changes) = timeout(STALL_TIME, watch.next()).await {
+            changes
         } else {
-            PATIENCE
-        };
-        let Ok(changes) = timeout(limit, watch.next()).await else {
             return Ok(());
         };
         for change in changes? {

@@ -40,7 +40,7 @@ fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
         order: None,
         turn: 0,
         pause: None,
-        urgent: false,
+        is_out_of_service: false,
         targets: BTreeMap::from([(target, TargetUpdate::new(from, to))]),
         revision: 0,
         unknown_fields: UnknownFields::default(),

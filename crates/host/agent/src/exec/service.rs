@@ -4,7 +4,6 @@
 //! `ExecStart=-fleetd run-task SOCKET podman exec ... web`. That process gets `ls` and the streams
 //! from the agent's socket, and becomes `podman exec ... web ls`.
 
-use std::fmt::Write as _;
 use std::path::Path;
 
 use api_types::v2::exec::Start;
@@ -47,38 +46,46 @@ pub(super) struct Texts {
     pub(super) confined: Option<String>,
 }
 
+/// What the unit's own file and its drop-ins contribute to the service.
+pub(super) struct Origin<'a> {
+    pub(super) file: &'a UnitFile,
+    pub(super) drop_ins: &'a [UnitFile],
+    pub(super) execution: &'a Execution,
+}
+
+/// The options that differ between the ways to run a command, each as `NAME=VALUE`.
+#[derive(Default)]
+struct Options {
+    unit: Vec<String>,
+    service: Vec<String>,
+}
+
 impl Service<'_> {
-    /// Runs the command beside the unit's processes. `files` are its file and its drop-ins.
-    pub(super) fn on_machine(&self, files: &[&UnitFile], execution: &Execution) -> Texts {
+    /// Runs the command beside the unit's processes.
+    pub(super) fn on_machine(&self, origin: &Origin<'_>) -> Texts {
         // the shell reports a missing program to the client; systemd would only log it
         let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "sh"]);
         let command = command_line(words(self.start).iter().map(String::as_str));
-        let confined = format!("{}ExecStart=-{shell} {command}\n", self.stream_options);
-        let (no_wrapper, no_options) = ("", "");
+        let mut confined = Options::default();
+        confined.service.extend(self.stream_options());
+        confined.service.push(format!("ExecStart=-{shell} {command}"));
         Texts {
-            confined: Some(self.text(files, execution, &confined)),
-            ..self.task(files, execution, no_wrapper, no_options)
+            task: self.text(origin, &self.task_options("")),
+            confined: Some(self.text(origin, &confined)),
         }
     }
 
     /// Runs the command in the unit's running container. `engine` is a program with its global options.
-    pub(super) fn in_container(
-        &self,
-        engine: &str,
-        container: &str,
-        files: &[&UnitFile],
-        execution: &Execution,
-    ) -> Texts {
+    pub(super) fn in_container(&self, engine: &str, container: &str, origin: &Origin<'_>) -> Texts {
         let (arguments, mark) = (self.stream_arguments(), format!("FLEET_EXEC={}", self.id));
         let exec = format!("{engine} exec {arguments} --env={mark} {container}");
+        let mut options = self.task_options(&self.with_own_names(&exec));
         let kill = command_line(["/bin/sh", "-c", KILL_MARKED, &mark]);
-        let wrapper = with_names_of(self.unit, &exec, true);
-        self.task(
-            files,
-            execution,
-            &wrapper,
-            &format!("ExecStopPost=-+{kill}\n"),
-        )
+        options.service.push(format!("ExecStopPost=-+{kill}"));
+        Texts {
+            task: self.text(origin, &options),
+            confined: None,
+        }
     }
 
     /// The arguments of `podman run` for [`in_new_container`](Self::in_new_container).
@@ -86,23 +93,24 @@ impl Service<'_> {
         format!("{} --cidfile=%t/{}.cid", self.stream_arguments(), self.id)
     }
 
-    /// Runs the command in a container of its own. The first of the `files` is the service that podman
-    /// has generated for that.
-    pub(super) fn in_new_container(&self, files: &[&UnitFile], execution: &Execution) -> Texts {
+    /// Runs the command in a container of its own. The file of `origin` is the service that podman has
+    /// generated for that.
+    pub(super) fn in_new_container(&self, origin: &Origin<'_>) -> Texts {
         let generated = |section, option| {
-            let values = files[0].values(section, option);
-            values.map(|value| with_names_of(self.unit, value, true))
+            let values = origin.file.values(section, option);
+            values.map(|value| self.with_own_names(value))
         };
+        let run = generated("Service", "ExecStart").last();
+        let mut options = self.task_options(run.as_deref().unwrap_or("false"));
         // start the container's volumes and networks, but with `Wants=`: `Requires=` would run the
         // command again after their restart
         let is_volume_or_network =
             |unit: &String| unit.ends_with("-volume.service") || unit.ends_with("-network.service");
         let dependencies = generated("Unit", "Requires").chain(generated("Unit", "BindsTo"));
         let needed = Vec::from_iter(dependencies.filter(is_volume_or_network)).join(" ");
-        let mut commands = format!("[Unit]\nWants={needed}\nAfter={needed}\n[Service]\n");
-        // writing to a string cannot fail
+        options.unit = vec![format!("Wants={needed}"), format!("After={needed}")];
         for line in generated("Service", "ExecStartPre") {
-            let _ = writeln!(commands, "ExecStartPre={}", silenced(&line));
+            options.service.push(format!("ExecStartPre={}", silenced(&line)));
         }
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
         let remove_secrets =
@@ -110,13 +118,13 @@ impl Service<'_> {
         // remove the container twice: after systemd has killed conmon, the first attempt only
         // notices that conmon is gone
         for line in [remove.clone(), remove].into_iter().chain(remove_secrets) {
-            let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
+            options.service.push(format!("ExecStopPost={}", silenced(&line)));
         }
-        commands += "Delegate=yes\nKillMode=mixed\n";
-        let wrapper = generated("Service", "ExecStart")
-            .last()
-            .unwrap_or_else(|| "false".to_owned());
-        self.task(files, execution, &wrapper, &commands)
+        options.service.extend(["Delegate=yes", "KillMode=mixed"].map(str::to_owned));
+        Texts {
+            task: self.text(origin, &options),
+            confined: None,
+        }
     }
 
     fn stream_arguments(&self) -> &'static str {
@@ -126,44 +134,49 @@ impl Service<'_> {
         }
     }
 
-    /// Returns the unit file that runs the command through `fleetd run-task`. `wrapper` goes before
-    /// the command, as in `podman exec web`, and `options` are further lines of the file.
-    fn task(
-        &self,
-        files: &[&UnitFile],
-        execution: &Execution,
-        wrapper: &str,
-        options: &str,
-    ) -> Texts {
+    fn stream_options(&self) -> impl Iterator<Item = String> {
+        self.stream_options.lines().map(str::to_owned)
+    }
+
+    /// Lets the specifiers in a command line mean the unit, and not this service.
+    fn with_own_names(&self, line: &str) -> String {
+        let escape_backslashes = true;
+        with_names_of(self.unit, line, escape_backslashes)
+    }
+
+    /// Returns the options that run the command through `fleetd run-task`. `wrapper` goes before the
+    /// command, as in `podman exec web`.
+    fn task_options(&self, wrapper: &str) -> Options {
         let [program, socket] =
             [&own_program(), self.socket].map(|path| path.display().to_string());
         let runner = command_line([&program, "run-task", &socket]);
+        let mut options = Options::default();
         // only systemd can make the unit's user the owner of a terminal
-        let terminal = if self.start.terminal.is_some() {
-            self.stream_options
-        } else {
-            ""
-        };
-        let commands =
-            format!("{terminal}StandardError=journal\n{options}ExecStart=-{runner} {wrapper}\n");
-        Texts {
-            task: self.text(files, execution, &commands),
-            confined: None,
+        if self.start.terminal.is_some() {
+            options.service.extend(self.stream_options());
         }
+        options.service.push("StandardError=journal".to_owned());
+        options.service.push(format!("ExecStart=-{runner} {wrapper}"));
+        options
     }
 
     /// Returns the unit file of the command's service. With `-` before the command and
     /// `RemainAfterExit=`, systemd keeps the exit status, and no failed unit remains.
-    fn text(&self, files: &[&UnitFile], execution: &Execution, commands: &str) -> String {
+    fn text(&self, origin: &Origin<'_>, options: &Options) -> String {
         let unit = self.unit;
-        let context = context(unit, files, execution);
+        let files = Vec::from_iter([origin.file].into_iter().chain(origin.drop_ins));
+        // this ends the section `[Unit]`, and begins `[Service]`
+        let context = context(unit, &files, origin.execution);
         let terminal = self.start.terminal.iter();
         let variables = terminal.map(|terminal| quote_word(&format!("TERM={}", terminal.name)));
         let variables =
             String::from_iter(variables.map(|variable| format!("Environment={variable}\n")));
+        let [unit_options, service_options] = [&options.unit, &options.service]
+            .map(|lines| String::from_iter(lines.iter().flat_map(|line| [line, "\n"])));
         format!(
             "# written by fleetd for \"fleetctl exec\"\n[Unit]\nDescription=Command in {unit}\n\
-             Conflicts=shutdown.target\nBefore=shutdown.target\n{context}{variables}{commands}\
+             Conflicts=shutdown.target\nBefore=shutdown.target\n{unit_options}\
+             {context}{variables}{service_options}\
              Type=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=infinity\nTimeoutStopSec=5\n\
              IgnoreSIGPIPE=no\nSendSIGHUP=yes\n"
         )

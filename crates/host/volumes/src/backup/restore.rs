@@ -80,24 +80,17 @@ impl Volumes {
         let task = repository.task(ResticTask::Restore(snapshot.clone(), subject.volumes()));
         let sources = Vec::from_iter(prepared(task.run().await?).map(|source| (source, None)));
         is_wanted.await?;
-        // Step 3. `keep_backups` always exempts the present backups from expiry. A holder that
-        // restores its own latest backup needs no exemption, so for the holder's own backups the
-        // decision is left to `backups::restored`.
+        // Step 3. Only a holder that returns to its latest backup lets the present ones expire.
         let is_holder = self.holds(&subject);
-        let is_own_backup = unit == from;
-        if !(is_holder && is_own_backup) {
-            self.keep_backups(unit, is_holder).await?;
-        }
-        if is_own_backup {
-            let note = |record: &mut _| {
-                backups::restored(
-                    record,
-                    &snapshot.backup,
-                    &catalog.backups(),
-                    &catalog.target,
-                )
-            };
+        if unit == from {
+            if !is_holder {
+                self.keep_backups(unit, is_holder).await?;
+            }
+            let (backup, all) = (&snapshot.backup, catalog.backups());
+            let note = |record: &mut _| backups::restored(record, backup, &all, &catalog.target);
             self.update_backup_record(unit, None, note).await?;
+        } else {
+            self.keep_backups(unit, is_holder).await?;
         }
         self.claim(&subject, &sources, progress).await?;
         Ok(text)

@@ -36,7 +36,7 @@ impl RolloutStep {
         let is_possible = next.targets.len() > SMALL_ROLLOUT
             && previous.revision == self.revision
             && (previous.phase, &previous.failure) == (next.phase, &next.failure)
-            && (previous.pause, previous.urgent) == (next.pause, next.urgent)
+            && (previous.pause, previous.is_out_of_service) == (next.pause, next.is_out_of_service)
             && cluster.machine_without(ROLLOUT_PROGRESS).is_none();
         if !is_possible {
             return None;

@@ -30,7 +30,7 @@ impl Rollout {
             order: None,
             turn: 0,
             pause: None,
-            urgent: false,
+            is_out_of_service: false,
             revision: 0,
             unknown_fields: UnknownFields::default(),
         }

@@ -41,22 +41,22 @@ pub(super) fn stop_wait(
         return Some(wait);
     }
     let wait = servers.withdraw(draft, name);
-    wait.filter(|_| !is_urgent(draft, name, unit))
+    wait.filter(|_| !is_out_of_service(draft, name, unit))
 }
 
 /// Whether an update skips the wait for clients, because they gain nothing by it. Either the extra
 /// instance of a blue-green update has had their requests for a while, or the unit needs a new
 /// credential to reach its server.
-fn is_urgent(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
+fn is_out_of_service(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
     let versions = unit.spec().zip(unit.next_version.as_ref());
-    let may_be_urgent = versions.is_some_and(|(old, new)| {
+    let is_possible = versions.is_some_and(|(old, new)| {
         new.spec.requirements.update_order == UpdateOrder::BlueGreen
             || (!old.after.is_empty() && old.credentials != new.spec.credentials)
     });
-    may_be_urgent
+    is_possible
         && matches!(
-            draft.ask(name, Question::Urgency),
-            Some((Answer::Urgent(true), _))
+            draft.ask(name, Question::OutOfService),
+            Some((Answer::OutOfService(true), _))
         )
 }
 

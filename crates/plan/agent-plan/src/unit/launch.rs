@@ -77,6 +77,13 @@ impl Launch {
         }
     }
 
+    /// When this agent started the unit, in seconds since the Unix epoch. Returns `None` for a unit
+    /// that it found when fleetd started.
+    pub(crate) fn own_start(&self) -> Option<u64> {
+        let time = self.at?.unix;
+        (!time.is_zero()).then_some(time.as_secs())
+    }
+
     /// Whether systemd has restarted the unit soon after its start.
     pub(crate) fn was_restarted_early(&self, now: Duration) -> bool {
         self.restarts > self.earlier_restarts && self.is_recent(now)

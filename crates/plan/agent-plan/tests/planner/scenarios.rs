@@ -121,7 +121,7 @@ impl Player {
             ("listed", [listed]) => {
                 answer(Question::Listing, Answer::Listed(listed.parse().unwrap()))
             }
-            ("urgent", []) => answer(Question::Urgency, Answer::Urgent(true)),
+            ("out-of-service", []) => answer(Question::OutOfService, Answer::OutOfService(true)),
             ("ready-since", [time]) => {
                 answer(Question::ReadySince, Answer::ReadySince(time.parse().ok()))
             }

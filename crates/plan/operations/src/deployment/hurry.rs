@@ -1,4 +1,4 @@
-//! Lets a group of services begin early while clients are [locked out](crate::urgency).
+//! Lets a group of services begin early while clients are [locked out](crate::lockout).
 //!
 //! Normally `web` waits until `db` has run for its settle time. If `db` has got a new password, the
 //! old `web` cannot log in meanwhile, so it begins ("overtakes") as soon as `db` is ready. The
@@ -11,7 +11,7 @@ use model::deployment::{DeployedUnit, GroupState};
 
 use super::run::Run;
 use crate::observe::Verdict;
-use crate::urgency::is_locked_out;
+use crate::lockout::is_locked_out;
 
 /// Time for a service without a health check to open its port.
 const START_TIME: Duration = Duration::from_secs(1);

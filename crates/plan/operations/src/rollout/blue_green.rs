@@ -9,7 +9,8 @@
 //! | 3 | have settled | restart together | the doubles, and each instance that is back |
 //! | 4 | are destroyed | new | the instances |
 //!
-//! A failure before step 3 only destroys the doubles. The rollout's record marks step 3 as `urgent`.
+//! A failure before step 3 only destroys the doubles. From step 3 on, the rollout's record says that
+//! the old version [is out of service](model::Rollout::is_out_of_service).
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use model::stand_in::double;
 use model::{DesiredState, Phase, Progress, Readiness, Requirements, Unit};
 use unitfile::{Hash, UnitName};
 
-use super::stand_in::StandIns;
+use super::stand_in::{Cover, StandIns};
 use super::step::Step;
 use super::turn::{may_be_stopped_by, readiness};
 use crate::observe::condition::{has_machine, is_launched, state_of};
@@ -36,34 +37,34 @@ struct Pair {
 }
 
 impl<'a> Step<'a> {
-    /// Adds the doubles that the rollout needs to `needed`, and returns whether its targets may
-    /// change. Returns `None` if the rollout goes without doubles.
-    pub(super) fn has_doubles(
+    /// Takes the doubles one step further, and adds those that the rollout needs to `needed`.
+    pub(super) fn advance_doubles(
         &mut self,
         observer: &mut Observer<'_>,
         needed: &mut StandIns,
-    ) -> Option<bool> {
+    ) -> Cover {
         let present = Vec::from_iter(self.doubles());
         let kept = present.iter().map(|unit| (unit.name.clone(), unit.hash));
         let is_restoring = self.rollout.phase == Phase::Restoring;
         // steps 3 and 4, or a rollback: keep the doubles only while targets still have to change
-        if !present.is_empty() && (self.rollout.urgent || is_restoring || self.is_changing()) {
+        let have_served = self.have_doubles_taken_over() || is_restoring || self.is_changing();
+        if !present.is_empty() && have_served {
             if self.is_changing() || self.is_due() {
                 needed.extend(kept);
             }
-            return Some(true);
+            return Cover::Serving;
         }
         // this rollout has replaced one in step 3, whose doubles may be all that serves
         if self.awaits_earlier_restart(observer) && !present.is_empty() {
             needed.extend(kept);
-            return Some(false);
+            return Cover::Missing;
         }
         let pairs = self.pairs();
         let serves = |id| readiness(self.cluster, id) == Readiness::Ready;
         // a service that is down anyway is updated without doubles
         let is_down = || present.is_empty() && !self.rollout.targets.keys().any(serves);
         if pairs.is_empty() || is_down() {
-            return None;
+            return Cover::NotNeeded;
         }
         // Steps 1 and 2: start all doubles together, or the first one would take all requests. So
         // wait while a double of another version still has one of the names.
@@ -72,11 +73,20 @@ impl<'a> Step<'a> {
             None => observer.is_removed(&pair.double),
         };
         if !pairs.iter().all(is_name_available) {
-            return Some(false);
+            return Cover::Missing;
         }
         needed.extend(pairs.iter().map(|pair| (pair.double.clone(), pair.version)));
-        self.rollout.urgent = self.have_settled(observer, pairs);
-        Some(self.rollout.urgent)
+        self.rollout.is_out_of_service = self.have_settled(observer, pairs);
+        if self.rollout.is_out_of_service {
+            Cover::Serving
+        } else {
+            Cover::Missing
+        }
+    }
+
+    /// Whether the update has reached step 3.
+    fn have_doubles_taken_over(&self) -> bool {
+        self.rollout.is_out_of_service && self.doubles().next().is_some()
     }
 
     /// The doubles of this service.
@@ -90,7 +100,7 @@ impl<'a> Step<'a> {
 
     /// How long a changed target is watched. A version that has settled in the doubles need not do so again.
     pub(super) fn settle_time(&self) -> Duration {
-        if self.rollout.urgent && self.doubles().next().is_some() {
+        if self.have_doubles_taken_over() {
             return Duration::ZERO;
         }
         self.rollout.settle_time

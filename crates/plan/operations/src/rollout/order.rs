@@ -5,7 +5,7 @@ use model::rollout::{RolloutFailure, RolloutStep, VersionChange};
 use model::{Order, Phase, Progress, Readiness, Verb};
 
 use super::crashes::Crashes;
-use super::stand_in::StandIns;
+use super::stand_in::{Cover, StandIns};
 use super::step::{MAX_CHANGES, Step};
 use super::turn::{admit, readiness};
 use crate::observe::condition::{has_machine, is_launched, is_up};
@@ -59,7 +59,7 @@ impl Step<'_> {
             return self.fail(failure);
         }
         // a service that needs a stand-in waits until that is healthy
-        if self.has_cover(observer, stand_ins) {
+        if self.advance_cover(observer, stand_ins) != Cover::Missing {
             self.order_next_targets(order, observer);
         }
         let unfinished =

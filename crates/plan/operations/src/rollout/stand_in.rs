@@ -21,23 +21,32 @@ use crate::observe::{Observer, Verdict, failure};
 /// The stand-ins that the rollouts need, with their versions.
 pub(super) type StandIns = BTreeMap<UnitName, Hash>;
 
+/// Whether extra instances serve in place of the targets that have to stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cover {
+    /// The targets change without them.
+    NotNeeded,
+    /// They are starting or have failed, and the targets must wait.
+    Missing,
+    Serving,
+}
+
 impl Step<'_> {
-    /// Returns whether targets may change: no ready target has to stop, or the stand-in is healthy.
-    /// If the stand-in fails, so does the rollout.
+    /// Adds the stand-in to `needed`, which starts or keeps it. If it fails, so does the rollout.
     ///
-    /// Adds the stand-in to `needed`, which starts or keeps it. Before `web@1` stops for v2, a
-    /// stand-in starts with v2. It stays until `web@1` is healthy again.
-    pub(super) fn has_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> bool {
-        if let Some(has_doubles) = self.has_doubles(observer, needed) {
-            return has_doubles;
+    /// Before `web@1` stops for v2, a stand-in starts with v2. It stays until `web@1` is healthy again.
+    pub(super) fn advance_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> Cover {
+        let by_doubles = self.advance_doubles(observer, needed);
+        if by_doubles != Cover::NotNeeded {
+            return by_doubles;
         }
         let Some(name) = stand_in::name(self.service) else {
-            return true;
+            return Cover::NotNeeded;
         };
         let present = self.cluster.units.get(&name);
         let is_name_taken = present.is_some_and(|unit| !unit.is_stand_in());
         if is_name_taken {
-            return true;
+            return Cover::NotNeeded;
         }
         let next = self.next_stop();
         // Keep the present stand-in, whatever its version, because it may be the only instance that
@@ -46,28 +55,27 @@ impl Step<'_> {
             && (self.is_changing() || (next.is_none() && self.is_due()))
         {
             needed.insert(name, present.hash);
-            return true;
+            return Cover::Serving;
         }
         let Some((unit, version)) = next else {
-            return true;
+            return Cover::NotNeeded;
         };
         needed.insert(name, version);
         let launched =
             present.filter(|unit| unit.hash == version && unit.desired == DesiredState::Launched);
         let Some(launched) = launched else {
-            return false;
+            return Cover::Missing;
         };
         self.judge_cover(observer, launched, unit)
     }
 
-    /// Returns whether `unit` may stop, now that its stand-in is launched. Fails the rollout if the
-    /// stand-in cannot serve.
+    /// Judges the launched stand-in of `unit`. Fails the rollout if it cannot serve.
     fn judge_cover(
         &mut self,
         observer: &mut Observer<'_>,
         stand_in: &Unit,
         unit: UnitName,
-    ) -> bool {
+    ) -> Cover {
         let verdict = match taken_port(self.cluster, stand_in, &unit) {
             Some(failure) => Verdict::Failed(failure),
             None => observer.judge(stand_in, self.rollout.settle_time),
@@ -76,15 +84,15 @@ impl Step<'_> {
             |id: &TargetId| id.unit != unit && readiness(self.cluster, id) == Readiness::Ready;
         let has_ready_sibling = self.rollout.targets.keys().any(is_other_ready);
         match verdict {
-            Verdict::Healthy => true,
-            Verdict::Unsettled => false,
+            Verdict::Healthy => Cover::Serving,
+            Verdict::Unsettled => Cover::Missing,
             // without room for a stand-in, the other instances cover for this one
-            Verdict::Pending(_) if has_ready_sibling => true,
+            Verdict::Pending(_) if has_ready_sibling => Cover::NotNeeded,
             // go on without a stand-in, because a rollback must come to an end
-            _ if self.rollout.phase == Phase::Restoring => true,
+            _ if self.rollout.phase == Phase::Restoring => Cover::NotNeeded,
             Verdict::Failed(failure) | Verdict::Pending(failure) => {
                 self.fail_for_stand_in(unit, failure);
-                false
+                Cover::Missing
             }
         }
     }

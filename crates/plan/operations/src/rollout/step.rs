@@ -151,10 +151,10 @@ impl<'a> Step<'a> {
         targets.filter(|id| !id.unit.is_template()).count()
     }
 
-    /// How many targets may change at a time. An urgent rollout has no limit, because its targets
-    /// serve no clients until they are updated.
+    /// How many targets may change at a time. There is no limit while the old version serves no
+    /// clients.
     pub(super) fn max_updates(&self) -> usize {
-        if self.rollout.urgent && self.rollout.failure.is_none() {
+        if self.rollout.is_out_of_service && self.rollout.failure.is_none() {
             return usize::MAX;
         }
         usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX)

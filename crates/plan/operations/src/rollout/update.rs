@@ -26,7 +26,7 @@ use crate::observe::condition::{
     has_machine, is_activated, is_launched, is_loaded, is_pending, machine_of, state_of,
 };
 use crate::observe::{Observer, Verdict, failure};
-use crate::urgency::is_locked_out;
+use crate::lockout::is_locked_out;
 
 impl Step<'_> {
     /// Finds out what has changed since the previous step. A target that has failed ends the update.
@@ -45,7 +45,7 @@ impl Step<'_> {
             }
             Phase::Requested | Phase::Running => {
                 self.begin();
-                self.rollout.urgent |= self.is_locked_out();
+                self.rollout.is_out_of_service |= self.is_locked_out();
                 self.update_next_targets(slots, observer);
                 self.update_lost_targets();
             }

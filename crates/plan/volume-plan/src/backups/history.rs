@@ -67,7 +67,8 @@ pub fn diverge(record: &mut BackupRecord, new_series: Option<String>) {
     record.history.series.extend(new_series);
 }
 
-/// Notes that the unit continues with one of `all` its backups.
+/// Notes that the unit continues with one of `all` its backups. Unless that is the latest, the present
+/// ones no longer expire.
 pub fn restored(record: &mut BackupRecord, backup: &Backup, all: &[Backup], target: &str) {
     target.clone_into(&mut record.history.settled_target);
     let latest = super::latest(record, all, target).ok();

@@ -96,7 +96,7 @@ async fn sign(
     subject: Subject,
     expires: Option<u64>,
 ) -> Result<String, ApiError> {
-    worker::decode(move || authority.sign_until(&certificate_request, &subject, expires))
+    worker::compute(move || authority.sign_until(&certificate_request, &subject, expires))
         .await?
         .map_err(ApiError::bad_request)
 }

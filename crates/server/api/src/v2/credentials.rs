@@ -101,7 +101,7 @@ pub(crate) async fn put_all(
             .map(|credential| &credential.name)
             .chain([&set]),
     )?;
-    let values = worker::decode(move || decode(credentials)).await??;
+    let values = worker::compute(move || decode(credentials)).await??;
     let changes = api.put_credentials(&values, &set, dry_run, &author, &judge);
     Ok(Json::of(&changes.await?))
 }
@@ -262,7 +262,7 @@ impl Api {
             return Ok(None);
         };
         let (cluster, new) = (self.current_records().await?, new.to_vec());
-        worker::decode(move || lost_from_credential(&cluster, &latest.name, &old, &new)).await
+        worker::compute(move || lost_from_credential(&cluster, &latest.name, &old, &new)).await
     }
 
     /// Refuses to change the credentials that the backups of volumes depend on.

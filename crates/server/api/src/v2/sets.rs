@@ -184,7 +184,7 @@ pub(crate) async fn get(
         return Ok(Either::Right(follow::stream(&api, set, number, revision)));
     }
     let cluster = api.current_records().await?;
-    let described = worker::decode(move || {
+    let described = worker::compute(move || {
         let described =
             unit_directory::describe(&cluster, &set, deployment(&cluster, &set, number)?);
         described.ok_or_else(|| ApiError::from(UndoError::Incomplete(number)))

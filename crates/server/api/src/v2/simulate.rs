@@ -29,7 +29,7 @@ pub(crate) async fn post(
             json::decode(body).map_err(ApiError::undecodable_body)
         })
         .await?;
-    let hypotheses = worker::decode(move || hypotheses(request)).await??;
+    let hypotheses = worker::compute(move || hypotheses(request)).await??;
     api.recheck_needs().await;
     let (cluster, context) = api.planner_input().await?;
     let store = api

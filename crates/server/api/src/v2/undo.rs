@@ -9,7 +9,7 @@ use api_types::warning::Finding;
 use axum::extract::{Path, State};
 use deployment_plan::UndoError::NotKept;
 use model::{Cluster, Rollout, Unit};
-use unit_directory::{ServiceHistory, Undo, UndoError, is_undone_with};
+use unit_directory::{RequestedDeployment, ServiceHistory, Undo, UndoError, is_undone_with};
 use unitfile::{UnitFile, UnitName};
 
 use super::unit_status::unit_status;
@@ -40,7 +40,7 @@ pub(crate) async fn post(
         api.latest_credentials().await?,
     );
     let asked = request.clone();
-    let undo = worker::decode(move || {
+    let undo = worker::compute(move || {
         let history = history(&cluster, &name, asked.to.parse().ok());
         ServiceHistory {
             credentials,
@@ -49,7 +49,7 @@ pub(crate) async fn post(
         .undo(&name, &asked)
     });
     let Undo {
-        mut described,
+        mut response,
         files,
     } = undo.await?.map_err(|error| match error {
         UndoError::NoSuchUnit => ApiError::no_such_unit(),
@@ -58,12 +58,12 @@ pub(crate) async fn post(
     let mut units = api.query(|snapshot| changing(snapshot, files)).await?;
     // Write nothing if the latest change was refused or has been rolled back already. Otherwise
     // `apply || undo` would also take back the last good version.
-    if described.withdrawn {
-        return Ok(Json::of(&UnitUndo { units, ..described }));
+    if response.withdrawn {
+        return Ok(Json::of(&UnitUndo { units, ..response }));
     }
     let (judge, requests) = (judge.for_dry_run(request.dry_run), requests(&units)?);
-    let findings = described.warnings.into_iter().map(Finding::from).collect();
-    described.warnings = judge
+    let findings = response.warnings.into_iter().map(Finding::from).collect();
+    response.warnings = judge
         .verdict(judge.change_of(requests.clone()).await?, findings)
         .await?;
     if !request.dry_run {
@@ -75,7 +75,7 @@ pub(crate) async fn post(
         });
         units = written.await?;
     }
-    Ok(Json::of(&UnitUndo { units, ..described }))
+    Ok(Json::of(&UnitUndo { units, ..response }))
 }
 
 /// Collects the versions, the rollout and the deployments from which an undo chooses. `number` is
@@ -103,12 +103,14 @@ fn history(cluster: &Cluster, name: &UnitName, number: Option<u64>) -> ServiceHi
     let set = cluster.units.get(name).and_then(|unit| unit.set.as_ref());
     if let Some((set, record)) = set.and_then(|set| cluster.sets.get_key_value(set)) {
         let describe = |deployment| unit_directory::describe(cluster, set, deployment);
-        history.refused = record.refused.as_ref().map_or(0, |refused| refused.time);
+        history.refused_at = record.refused.as_ref().map(|refused| refused.time);
         history.latest = record.latest().and_then(describe);
-        history.numbered = number.map(|number| {
-            let deployment = record.get(number).and_then(describe);
-            deployment.ok_or_else(|| NotKept(number).to_string())
-        });
+        if let Some(number) = number {
+            history.requested = match record.get(number).and_then(describe) {
+                Some(deployment) => RequestedDeployment::Found(deployment.into()),
+                None => RequestedDeployment::Unavailable(NotKept(number).to_string()),
+            };
+        }
     }
     history
 }

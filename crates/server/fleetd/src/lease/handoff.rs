@@ -1,8 +1,8 @@
 //! Starts `fleet:lease.service`, and tells it what it needs.
 //!
 //! That service renews the machine's lease while fleetd restarts. One file controls it: the service
-//! takes over when fleetd's lock on the file ends. It exits when the file is replaced (it is
-//! *relieved* by the next fleetd) or deleted (it is *dismissed*).
+//! takes over when fleetd's lock on the file ends. It exits when the next fleetd replaces the file, or
+//! when the file is deleted, which *dismisses* it. `process/restart.rs` has the time line.
 //!
 //! Each of the two watches the other. fleetd touches the file to show that it does not stand still,
 //! and the service has a lock to show that it runs.
@@ -52,7 +52,7 @@ const START_TIME: Duration = Duration::from_secs(2);
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The service is as urgent and as confined as fleetd. systemd 239 must know each property.
+/// The service has the priority and the sandbox of fleetd. systemd 239 must know each property.
 const PROPERTIES: [&str; 23] = [
     "Description=Keeps this machine's fleet lease while fleetd restarts",
     "After=network.target dbus.service",
@@ -209,7 +209,7 @@ pub(super) fn open_presence_lock() -> io::Result<File> {
 }
 
 impl LeaseService {
-    /// Relieves the service of the previous fleetd, and starts one of this release. Call this when the
+    /// Replaces the service of the previous fleetd with one of this release. Call this when the
     /// machine has registered.
     pub(crate) async fn start(handoff: &Handoff) -> io::Result<LeaseService> {
         let new = format!("{PATH}.new");
@@ -267,7 +267,7 @@ impl LeaseService {
     }
 
     /// Whether a fleetd has asked the service to take its place, and has not dismissed it.
-    pub(crate) fn is_engaged() -> bool {
+    pub(crate) fn is_requested() -> bool {
         Path::new(PATH).exists()
     }
 

@@ -63,7 +63,7 @@ fn log_failure(result: io::Result<()>) {
 
 /// Renews the lease that an earlier fleetd has left, if there is one. Returns when it has ended.
 #[boxed::future]
-pub async fn bridge(registry: &Registry, machine: &Machine, grants: &Grants) {
+pub async fn renew_inherited(registry: &Registry, machine: &Machine, grants: &Grants) {
     if let Some(lease) = inherit(registry, machine).await {
         renew(&lease.membership, grants).await;
     }

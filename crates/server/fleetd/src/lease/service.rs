@@ -7,7 +7,7 @@
 //! | stands still | keeps the lease for a short time; see [`stall`] |
 //! | has ended | keeps the lease for two minutes, and sends snapshots to the replicas |
 //! | stays down | lets the lease end; ends paused writers when their volume has a successor |
-//! | has registered again | is relieved, and ends |
+//! | has registered again | ends, and a new one starts |
 //!
 //! In all of these, it keeps the routes of the front current.
 
@@ -52,8 +52,8 @@ pub async fn serve(stop: CancellationToken) -> io::Result<()> {
     let presence = open_presence_lock()?;
     presence.lock()?;
     let inode = file.metadata()?.ino();
-    // the service is relieved when the handoff file is deleted or replaced
-    let relieved = async {
+    // the service ends when the handoff file is deleted or replaced
+    let file_is_gone = async {
         while fs::metadata(PATH).is_ok_and(|present| present.ino() == inode) {
             sleep(INTERVAL).await;
         }
@@ -76,7 +76,7 @@ pub async fn serve(stop: CancellationToken) -> io::Result<()> {
         }
         tokio::select! {
             biased;
-            () = relieved => Ok(()),
+            () = file_is_gone => Ok(()),
             ended = take_over(&handoff, &services) => ended,
             ended = hand_over_at_stop(&handoff, &stop) => ended,
             () = port::serve(&handoff, &services) => Ok(()),

@@ -63,7 +63,7 @@ impl Process {
                 // ignore a failure: the machine then waits for that lease when it joins
                 _ = registry.end_earlier_boot(machine).await;
             }
-            let early_renewal = self.renew_inherited_lease(&registry, machine);
+            let early_renewal = self.begin_early_renewal(&registry, machine);
             anyhow::Ok((early_renewal, registry, store))
         };
         let ((early_renewal, registry, store), ()) =

@@ -1,9 +1,21 @@
 //! Keeps a restart of fleetd from looking like a failure of the machine; see [`lease`].
 //!
-//! Three parties renew the machine's lease in turn, with overlaps. `fleet:lease.service` begins
-//! when the old fleetd ends. The new fleetd begins its *early renewal* as soon as it reaches the
-//! records. Its daemon takes over when the machine has registered, and a new lease service is then
-//! started for the next restart.
+//! Three parties renew the machine's lease in turn, with overlaps:
+//!
+//! ```text
+//!                       ends       reaches the     has          has confirmed
+//!                        |         records         registered   its claims
+//!                        |            |               |            |
+//! old fleetd          ===#            |               |            |
+//! fleet:lease.service ...#============================#............|......
+//! new fleetd: early renewal           #============================#
+//! new fleetd: daemon                                  #===================
+//!
+//! = renews the lease     . runs, and waits for the end of fleetd
+//! ```
+//!
+//! When the new fleetd has registered, it replaces the lease service with one of its own release. A
+//! fleetd that stops for good dismisses the service first, so that the lease ends with it.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -33,7 +45,7 @@ const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// For how long a restart waits for a lease service that is being started.
-const CHANGEOVER_TIMEOUT: Duration = Duration::from_secs(20);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum time to read the claims before a restart.
 const CLAIMS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,8 +53,8 @@ const CLAIMS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The preparation for a restart. The lease service takes over when this is dropped.
 pub(super) struct Restart {
     task: AbortOnDropHandle<()>,
-    /// Locked while one lease service has been relieved, and the next one does not run yet.
-    changeover: Arc<Mutex<()>>,
+    /// Locked while the previous lease service is ending, and the next one does not run yet.
+    replacing_service: Arc<Mutex<()>>,
     has_begun: bool,
 }
 
@@ -52,7 +64,7 @@ impl Restart {
     pub(super) async fn begin(&mut self, store: Option<&EmbeddedStore>, registry: &Registry) {
         self.has_begun = true;
         // wait for a lease service that is just being started
-        let _ = timeout(CHANGEOVER_TIMEOUT, self.changeover.lock()).await;
+        let _ = timeout(REPLACEMENT_TIMEOUT, self.replacing_service.lock()).await;
         let Some(store) = store else { return };
         let claims = timeout(CLAIMS_TIMEOUT, registry.snapshot(&[RecordKind::Claims])).await;
         if matches!(claims, Ok(Ok(cluster)) if !cluster.claims.is_empty()) {
@@ -73,12 +85,12 @@ impl Restart {
 /// missing.
 async fn keep_service_running(
     handoff: &Handoff,
-    changeover: &Mutex<()>,
+    replacing_service: &Mutex<()>,
     conditions: &OwnConditions,
 ) -> Infallible {
     let subject = Subject::Helper(LEASE.name.to_owned());
     loop {
-        let locked = changeover.lock().await;
+        let locked = replacing_service.lock().await;
         let started = LeaseService::start(handoff).await;
         drop(locked);
         match started {
@@ -104,7 +116,7 @@ impl Process {
     /// Renews the lease and the routes of the previous fleetd until the result is dropped. The rest of
     /// the start waits for systemd, which may take long. A fleetd before 1.5.0 has left no service
     /// that does this.
-    pub(super) fn renew_inherited_lease(
+    pub(super) fn begin_early_renewal(
         &self,
         registry: &Registry,
         machine: &Machine,
@@ -116,19 +128,19 @@ impl Process {
             uptime: Arc::new(os::time::boot_time),
         };
         let names = directories.names.clone();
-        let keeper = names.filter(|_| !LeaseService::is_engaged()).map(|names| {
+        let routes = names.filter(|_| !LeaseService::is_requested()).map(|names| {
             let (identity, receipts) = (self.paths.identity.clone(), directories.receipts.clone());
             RouteKeeper::new(machine.clone(), names, identity, receipts)
         });
         let keep_routes = async move {
-            if let Some(keeper) = keeper {
-                keeper.run().await;
+            if let Some(routes) = routes {
+                routes.run().await;
             }
         };
         let (registry, machine) = (registry.clone(), machine.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             if machine.rejoined {
-                let keep_lease = timeout(MAX_ABSENCE, lease::bridge(&registry, &machine, &grants));
+                let keep_lease = timeout(MAX_ABSENCE, lease::renew_inherited(&registry, &machine, &grants));
                 let _ = tokio::join!(keep_lease, keep_routes);
             }
         }))
@@ -155,8 +167,8 @@ impl Process {
             sleep(CONFIRMATION_TIME).await;
             drop(early_renewal);
         };
-        let changeover = Arc::new(Mutex::new(()));
-        let lock = Arc::clone(&changeover);
+        let replacing_service = Arc::new(Mutex::new(()));
+        let lock = Arc::clone(&replacing_service);
         let conditions = daemon.conditions().clone();
         let start_service = async move {
             let _ = memberships.wait_for(Option::is_some).await;
@@ -169,7 +181,7 @@ impl Process {
         });
         Restart {
             task: AbortOnDropHandle::new(task),
-            changeover,
+            replacing_service,
             has_begun: false,
         }
     }

@@ -384,7 +384,7 @@ fn assert_parallelism(rollout: &Rollout) {
         .filter(|target| in_progress.contains(&target.state))
         .count();
     assert!(
-        rollout.urgent || count <= rollout.parallelism as usize,
+        rollout.is_out_of_service || count <= rollout.parallelism as usize,
         "{rollout:?}"
     );
 }

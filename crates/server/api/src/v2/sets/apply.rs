@@ -269,7 +269,7 @@ impl Submission {
             .judge
             .verdict(self.change_to_judge(&plan), plan.findings.clone())
             .await?;
-        worker::decode(move || Planned {
+        worker::compute(move || Planned {
             described: v2::Plan {
                 warnings,
                 ..plan.describe(&cluster)
@@ -298,7 +298,7 @@ impl Submission {
                 UnitDirectory::from_request(&request.files)?.in_namespace(&request, &set, &cluster)
             }
         };
-        let mut directory = worker::decode(read).await??;
+        let mut directory = worker::compute(read).await??;
         let mut environment = Environment::new(&cluster, &set, &credentials);
         self.read_values(api, &mut environment).await?;
         let mut warnings = environment.keep_overrides(&mut directory, &request, &cluster)?;
@@ -306,7 +306,7 @@ impl Submission {
         let values = self
             .compare_credentials(api, &directory, &mut credentials)
             .await?;
-        let plan = worker::decode(move || {
+        let plan = worker::compute(move || {
             let directory = &mut directory;
             let copy = (&*origin.author, request.directory.as_str());
             warnings.extend(environment.stale_values(directory, copy, &cluster));
@@ -354,7 +354,7 @@ impl Submission {
             plan.findings.extend(lost.into_iter().map(Finding::from));
             Ok::<_, Refusal>(plan)
         };
-        Ok(worker::decode(plan).await??)
+        Ok(worker::compute(plan).await??)
     }
 
     /// Refuses a plan with a unit or credential outside of the caller's namespaces. Checking the

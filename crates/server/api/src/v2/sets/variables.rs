@@ -28,7 +28,7 @@ pub(crate) async fn list(
     credentials.retain(|credential| reach.contains(&credential.name));
     let mut environment = Environment::new(&cluster, &set, &KnownCredentials::new(credentials));
     read_values(&api, &reach, &mut environment).await?;
-    let variables = worker::decode(move || environment.variables()).await?;
+    let variables = worker::compute(move || environment.variables()).await?;
     let unknown = || ApiError::not_found(&format!("the set {set:?} has no units"));
     Ok(Json::of(&variables.ok_or_else(unknown)?))
 }
@@ -50,12 +50,12 @@ pub(super) async fn plan(
     read_values(api, reach, &mut environment).await?;
     let (request, records) = (request.clone(), Arc::clone(&cluster));
     let edit = move || (environment.edit(&request, &records), environment);
-    let (edit, environment) = worker::decode(edit).await?;
+    let (edit, environment) = worker::compute(edit).await?;
     let edit = edit?;
     let prepared = api.credentials()?.prepare(&edit.values()).await;
     let (versions, values) = prepared.map_err(failed)?;
     let plan = move || environment.plan(edit, &versions, origin, &cluster, &credentials);
-    Ok((worker::decode(plan).await??, values))
+    Ok((worker::compute(plan).await??, values))
 }
 
 /// Gives `environment` the values that it wants. A plan must not reveal those outside of `reach`.

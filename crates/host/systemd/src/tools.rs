@@ -23,10 +23,9 @@ pub struct Tools {
     bus: Bus,
     journalctl: PathBuf,
     systemctl: PathBuf,
-    /// In tests, the program that stands in for systemd-analyze and its service.
-    analyze_stand_in: Option<PathBuf>,
-    /// Where unit files are written to be checked. PID 1 must see the same directory.
-    runtime_directory: PathBuf,
+    /// Where unit files are written for a service of PID 1 to check them. `None` if this process may
+    /// not start such a service.
+    runtime_directory: Option<PathBuf>,
     /// The control group that has those of all units.
     control_groups: Option<PathBuf>,
     /// The directory that has `etc`, `proc` and `run`.
@@ -76,8 +75,7 @@ impl Tools {
             bus,
             journalctl: "journalctl".into(),
             systemctl: "systemctl".into(),
-            analyze_stand_in: None,
-            runtime_directory: "/run/fleet".into(),
+            runtime_directory: (bus == Bus::System).then(|| "/run/fleet".into()),
             control_groups: control_groups::root(bus),
             root: "/".into(),
         }
@@ -89,8 +87,7 @@ impl Tools {
             bus: Bus::System,
             journalctl: directory.join("journalctl"),
             systemctl: directory.join("systemctl"),
-            analyze_stand_in: Some(directory.join("systemd-analyze")),
-            runtime_directory: directory.to_owned(),
+            runtime_directory: None,
             control_groups: Some(directory.join("cgroup")),
             root: directory.to_owned(),
         }

@@ -14,17 +14,12 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::is_default;
-use crate::requirements::AUTO_PORT_RANGE;
 use crate::volume::{VolumeName, VolumeRecords};
 use crate::{Ending, MachineId, UnitState};
 
 pub use needs::{ENGINES, Need, needs};
 pub use site::{SiteCheck, SiteRequest};
 pub use subject::Subject;
-
-/// The port that checks try on behalf of the whole range of `Port=NAME:auto`. It is below the last
-/// ports of the range, which `fleetctl cluster check` uses.
-pub const ANY_AUTO_PORT: u16 = AUTO_PORT_RANGE.end - 100;
 
 /// The service that runs Caddy. Each machine of the front has a condition for it.
 pub const FRONT_SERVICE: &str = "fleet:front.service";

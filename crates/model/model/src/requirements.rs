@@ -43,7 +43,7 @@ pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
 pub use instances::{instance_file, instances, with_instances};
 pub use option::{FleetOption, Property, Syntax};
 pub use options::*;
-pub use port::{AUTO_PORT_RANGE, AutoPorts, Port, port_variable};
+pub use port::{ANY_AUTO_PORT, AUTO_PORT_RANGE, AutoPorts, Port, port_variable};
 pub use port_range::PortRange;
 pub use references::TemplateReference;
 pub use selector::MachineSelector;

@@ -9,7 +9,8 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Problem, ProblemKind, Severity};
-use model::condition::{ANY_AUTO_PORT, Cause, Condition, Subject};
+use model::condition::{Cause, Condition, Subject};
+use model::requirements::ANY_AUTO_PORT;
 use model::requirements::AUTO_PORT_RANGE;
 use model::{Cluster, MachineId, Readiness, Refusal, Rollout, pending_reason};
 use scheduler::{Explainer, Failover, FailoverOutcome};

@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use model::condition::{ANY_AUTO_PORT, Condition, FRONT_SERVICE, SiteCheck, Subject};
+use model::condition::{Condition, FRONT_SERVICE, SiteCheck, Subject};
+use model::requirements::ANY_AUTO_PORT;
 use model::domain::PORT_NAME;
 use model::endpoints::{Availability, UnitCopy};
 use model::protocol::SITE_CHECKS;

@@ -8,7 +8,8 @@
 use std::net::Ipv4Addr;
 
 use model::Refusal;
-use model::condition::{ANY_AUTO_PORT, Need, Subject};
+use model::condition::{Need, Subject};
+use model::requirements::ANY_AUTO_PORT;
 use unitfile::UnitType;
 
 use crate::feasible::View;

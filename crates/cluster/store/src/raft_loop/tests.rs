@@ -32,7 +32,10 @@ fn txn(success: Vec<Request>) -> TxnRequest {
 
 /// A log with commands that have not been applied, as after a crash.
 fn log(commands: impl IntoIterator<Item = Op>) -> MemoryLog {
-    let log = MemoryLog::new();
+    append(MemoryLog::new(), commands)
+}
+
+fn append(log: MemoryLog, commands: impl IntoIterator<Item = Op>) -> MemoryLog {
     let entry = |(command, index)| Entry {
         index,
         term: 1,
@@ -74,21 +77,34 @@ async fn an_entry_that_cannot_be_decoded_is_an_error() {
     );
 }
 
+/// The version of the key `defect` overflows at its next write, which panics only in a debug build.
+#[cfg(debug_assertions)]
 #[tokio::test]
 async fn an_entry_that_panics_is_skipped_at_the_next_start() {
-    let log = log([put("a"), put("defect"), put("b"), put("defect"), put("c")]);
+    use crate::state::{Change, Record, State};
+    let kv = crate::proto::mvccpb::KeyValue {
+        key: "defect".into(),
+        version: i64::MAX,
+        create_revision: 2,
+        mod_revision: 2,
+        ..Default::default()
+    };
+    let mut state = State::default();
+    state.restore(Change::RecordAdded(Record { kv, sub: 0 }));
+    let commands = ["a", "defect", "b", "defect", "c"].map(put);
+    let log = append(MemoryLog::with_state(state), commands);
     let store = Store::on(&log).await.unwrap();
-    assert_eq!(keys(&store).await, ["a", "b", "c"]);
+    assert_eq!(keys(&store).await, ["a", "b", "c", "defect"]);
 
     assert!(store.node().propose(put("defect")).await.is_err());
     let ended = store.closed().await.unwrap_err();
     assert!(matches!(*ended, Error::Entry { .. }), "{ended}");
     let store = Store::on(&log).await.unwrap();
-    assert_eq!(keys(&store).await, ["a", "b", "c"]);
+    assert_eq!(keys(&store).await, ["a", "b", "c", "defect"]);
     store.node().propose(put("d")).await.unwrap();
     store.close().await.unwrap();
     let store = Store::on(&log).await.unwrap();
-    assert_eq!(keys(&store).await, ["a", "b", "c", "d"]);
+    assert_eq!(keys(&store).await, ["a", "b", "c", "d", "defect"]);
 }
 
 /// Earlier versions accepted the transaction with 128 × 128 reads.

@@ -91,8 +91,6 @@ impl State {
     }
 
     fn apply_op(&mut self, op: &Op, reads: ReadBudget) -> ApplyResult {
-        #[cfg(test)]
-        assert!(!is_defect(op), "on purpose");
         let mut changes = Vec::new();
         let reply = match op {
             Op::Put(put) => self.put(put, &mut changes).map(Reply::Put),
@@ -285,10 +283,4 @@ impl State {
             ..Default::default()
         })
     }
-}
-
-/// A command that panics, for tests.
-#[cfg(test)]
-fn is_defect(op: &Op) -> bool {
-    matches!(op, Op::Put(put) if put.key == "defect")
 }

@@ -11,13 +11,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use os::command;
-use os::program::{END_OF_STEP, Run, Step, Task};
+use os::program::{END_OF_STEP, Step, Task};
 use tempfile::TempDir;
 use unitfile::UnitName;
 
 use super::Tools;
-use crate::Bus;
 
 /// The settings of the transient service.
 const PROPERTIES: [&str; 16] = [
@@ -72,25 +70,22 @@ impl Tools {
         units: &[UnitName],
         files: &BTreeMap<String, String>,
     ) -> io::Result<String> {
-        if self.bus == Bus::User {
+        let Some(runtime_directory) = &self.runtime_directory else {
             return Err(io::Error::other("fleetd runs in a session of a user"));
-        }
-        let directory = write_files(&self.runtime_directory, files)?;
+        };
+        let directory = write_files(runtime_directory, files)?;
         let prefix = format!("{}/", directory.path().display());
         let paths = Vec::from_iter(units.iter().map(|unit| format!("{prefix}{unit}")));
         let runs = Vec::from_iter(paths.chunks(UNITS_PER_RUN));
         // split the runs between two services: a client is waiting, and systemd-analyze uses only
         // one processor
         let halves = runs.chunks(runs.len().div_ceil(2).max(1));
-        let outputs = try_join_all(halves.map(|half| self.verify_in_service(half))).await?;
+        let outputs = try_join_all(halves.map(|half| Self::verify_in_service(half))).await?;
         Ok(outputs.concat().replace(&prefix, ""))
     }
 
     /// Runs the program once for each list of paths.
-    async fn verify_in_service(&self, runs: &[&[String]]) -> io::Result<String> {
-        if let Some(program) = &self.analyze_stand_in {
-            return command!(program).args(runs.concat()).run(TIMEOUT).await;
-        }
+    async fn verify_in_service(runs: &[&[String]]) -> io::Result<String> {
         let step = |paths: &&[String]| Step {
             line: [&VERIFY.map(str::to_owned), *paths].concat(),
             ..Step::default()

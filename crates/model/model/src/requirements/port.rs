@@ -19,6 +19,10 @@ pub struct Port {
 /// those of Kubernetes' services.
 pub const AUTO_PORT_RANGE: std::ops::Range<u16> = 20_000..30_000;
 
+/// The port that checks try on behalf of the whole range of `Port=NAME:auto`. It is below the last
+/// ports of the range, which `fleetctl cluster check` uses.
+pub const ANY_AUTO_PORT: u16 = AUTO_PORT_RANGE.end - 100;
+
 /// The numbers that a machine has chosen for `Port=NAME:auto`, by name.
 pub type AutoPorts = BTreeMap<String, u16>;
 

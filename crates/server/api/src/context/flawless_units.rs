@@ -102,6 +102,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_what_has_changed_or_has_a_problem_is_checked_again() {
+        let flawless = FlawlessUnits::default();
+        let problems = BTreeSet::from([FileProblem {
+            path: "bad.service".to_owned(),
+            line: 2,
+            message: "Unknown key".to_owned(),
+            error: false,
+        }]);
+        let check = |files: &[(&str, &str)], units: &str| {
+            let files = files.iter().map(|&(path, text)| (path.into(), text.into()));
+            let units = units.split(' ').map(|name| UnitName::parse(name).unwrap());
+            let unknown = flawless.unknown(units.collect(), &files.collect());
+            let names = Vec::from_iter(unknown.keys().map(UnitName::as_str)).join(" ");
+            flawless.remember(unknown, &problems);
+            names
+        };
+        let [db, web, bad] = ["db.service", "web@.service", "bad.service"].map(|path| (path, "1"));
+        let (all, good) = ("bad.service db.service web@1.service", "db.service web@1.service");
+        assert_eq!(check(&[db, web, bad], all), all);
+        assert_eq!(check(&[db, web, bad], all), "bad.service");
+        assert_eq!(check(&[db, web], good), "");
+        assert_eq!(check(&[db, web], "web@2.service"), "web@2.service");
+        assert_eq!(check(&[db, ("web@.service", "2")], good), "web@1.service");
+        assert_eq!(check(&[db, web, ("db.service.d/a.conf", "1")], good), "db.service");
+    }
+
+    #[test]
     fn a_socket_is_checked_again_because_its_service_may_be_gone() {
         let names = ["s.service", "s.socket"];
         let files = BTreeMap::from(names.map(|name| (name.to_owned(), String::new())));

@@ -3,7 +3,6 @@
 
 mod api;
 mod ca_replacement;
-mod check;
 mod cli;
 mod cluster;
 mod cluster_port;

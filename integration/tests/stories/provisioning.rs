@@ -50,7 +50,7 @@ fn the_two_programs_are_enough_for_a_cluster() -> Result<()> {
     );
     ensure!(m1.read(["stat", "--format=%G", "/run/fleet.sock"])? == "fleet");
 
-    // the file of unattended-upgrades sorts after that of fleet
+    // the file of unattended-upgrades does not shorten the wait for jobs
     let other = "/usr/lib/systemd/logind.conf.d/unattended-upgrades-logind-maxdelay.conf";
     m2.read(["mkdir", "-p", "/usr/lib/systemd/logind.conf.d"])?;
     m2.read([
@@ -68,6 +68,14 @@ fn the_two_programs_are_enough_for_a_cluster() -> Result<()> {
             .count()
             == 2
     );
+    let delay = "busctl get-property org.freedesktop.login1 /org/freedesktop/login1 \
+        org.freedesktop.login1.Manager InhibitDelayMaxUSec";
+    wait_for_text(&["t 3600000000"], || m2.read(["sh", "-c", delay]))?;
+
+    // that of an administrator does, with a warning
+    let own = format!("install -D {other} /etc/systemd/logind.conf.d/zz-fleet.conf");
+    m2.read(["sh", "-c", &own])?;
+    m2.read(["systemctl", "restart", "systemd-logind", "fleet"])?;
     wait_for_text(&["a reboot waits only 30s"], || m2.journal("fleet.service"))?;
     ensure!(!m1.journal("fleet.service")?.contains("a reboot waits only"));
     Ok(())

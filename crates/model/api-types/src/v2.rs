@@ -49,7 +49,7 @@ pub use capabilities::{Capabilities, Unsupported};
 pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
     BackupSummary, CaReplacement, ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse,
-    LeaseBound, Member, RecoverStatus, Role, SignInLink, SignInRequest, StoreRole, Token,
+    LeaseBound, Member, RecoverStatus, RenewalRequest, Role, SignInLink, SignInRequest, StoreRole, Token,
     TokenRequest, User, UserRequest, UserResponse, missed_new_members,
 };
 pub use content::{

@@ -201,6 +201,9 @@ pub const STRICT_CLUSTER: u32 = 8;
 /// The protocol that has added builds of images on machines.
 pub const BUILDS: u32 = 8;
 
+/// The protocol that has added the renewal of a user's certificate.
+pub const USER_RENEWAL: u32 = 8;
+
 #[cfg(test)]
 mod tests {
     use super::*;

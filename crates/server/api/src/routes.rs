@@ -352,6 +352,8 @@ fn v2() -> Vec<Route> {
         GET "/cluster/users" Admin => cluster::users::list as list_users;
         /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`; `namespaces` [limits](../guides/users.md#limit-a-user-to-a-namespace) the user
         PUT "/cluster/users/{name}" Admin => cluster::users::put as put_user;
+        /// gives a user a new certificate: `{"certificateRequest":"...","validSeconds":7776000}`; the one in use stays valid
+        POST "/cluster/users/{name}/renewal" Admin => cluster::users::renew as renew_user;
         /// removes a user and revokes the certificate
         DELETE "/cluster/users/{name}" Admin => cluster::users::delete as remove_user;
         /// a link with which one browser [signs in](../guides/web-page.md#give-the-web-ui-a-permanent-address): `{"validSeconds":900}`; for another user it needs the role `admin`

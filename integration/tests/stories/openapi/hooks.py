@@ -14,7 +14,7 @@ HARMLESS = """
     put_credentials put_credential delete_credential begin_upload upload download delete_set
     plan_deployment undo_set promote note_refusal cancel_operation cordon uncordon cancel_reboot
     forget_machine rebalance simulate create_token revoke_tokens put_user remove_user
-    create_sign_in_link inspect_backup read_journal
+    renew_user create_sign_in_link inspect_backup read_journal
 """.split()
 
 MACHINE = Path("/etc/machine-id").read_text().strip()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api_types::v2;
 use hyper::body::Bytes;
-use model::protocol::{CA_REPLACEMENT, NETWORK, OPERATIONS, VOLUMES};
+use model::protocol::{CA_REPLACEMENT, NETWORK, OPERATIONS, USER_RENEWAL, VOLUMES};
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request};
@@ -115,6 +115,12 @@ impl Client {
     /// Adds a user, or replaces the certificate and the role of an existing one.
     pub fn put_user(&self, name: &str, request: &v2::UserRequest) -> Request<v2::UserResponse> {
         self.put(&user(name)).json(request).slow()
+    }
+
+    /// Gives a user a new certificate. The one in use stays valid.
+    pub fn renew_user(&self, name: &str, request: &v2::RenewalRequest) -> Request<v2::UserResponse> {
+        let renewal = self.post(&(user(name) + "/renewal")).since(USER_RENEWAL);
+        renewal.json(request).slow()
     }
 
     /// Creates a link with which a browser signs in to the web page as a user.

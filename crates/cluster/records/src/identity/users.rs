@@ -1,9 +1,9 @@
-//! Adds and removes users.
+//! Adds, changes and removes users.
 
 use etcd_access::Error;
 use etcd_client::Txn;
 
-use super::{IdentityRecords, SignIn, UserRecord, decode, put};
+use super::{IdentityRecords, UserRecord, decode, put};
 use crate::compare;
 
 impl IdentityRecords {
@@ -17,27 +17,27 @@ impl IdentityRecords {
         self.etcd.txn("adding a user", txn).await.map(drop)
     }
 
-    /// Changes the links and sessions of a user. Returns false, and writes nothing, if there is no such
-    /// user or `change` returns false.
+    /// Changes the record of a user. Returns false, and writes nothing, if there is no such user or
+    /// `change` returns false.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
-    pub async fn change_sign_ins(
+    pub async fn change_user(
         &self,
         name: &str,
-        change: impl Fn(&mut Vec<SignIn>) -> bool,
+        change: impl Fn(&mut UserRecord) -> bool,
     ) -> Result<bool, Error> {
         while let Some(record) = self.get("reading a user", self.user_key(name)).await? {
             let Some(mut user) = decode::<UserRecord>(&record) else {
                 break;
             };
-            if !change(&mut user.sign_ins) {
+            if !change(&mut user) {
                 break;
             }
             let txn = Txn::new()
                 .when([compare::unchanged(&record)])
                 .and_then([put(self.user_key(name), &user)]);
-            if self.etcd.txn("signing in or out", txn).await?.succeeded() {
+            if self.etcd.txn("changing a user", txn).await?.succeeded() {
                 return Ok(true);
             }
         }

@@ -151,8 +151,8 @@ pub struct UserRecord {
     /// The generation of the CA that has signed the certificate.
     #[serde(default)]
     pub ca_generation: u32,
-    /// For the user who has begun a replacement of the CA: the fingerprint of that user's old
-    /// certificate. It is accepted as long as the old CA is.
+    /// The fingerprint of the certificate before a renewal, or before this user began to replace the
+    /// CA. That certificate is accepted until it expires, or until its CA ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_fingerprint: Option<String>,
     /// The sign-in links and browser sessions of this user, oldest first. They end with the record.
@@ -229,13 +229,16 @@ impl UserRecord {
             .map_or(self.expires, |limit| limit.expires)
     }
 
+    /// The fingerprint of the latest certificate, even that of a limited user.
+    pub fn latest_fingerprint(&self) -> &str {
+        self.limit
+            .as_ref()
+            .map_or(&self.fingerprint, |limit| &limit.fingerprint)
+    }
+
     /// Whether the user has a certificate with this fingerprint.
     pub fn has_certificate(&self, fingerprint: &str) -> bool {
-        let own = self
-            .limit
-            .as_ref()
-            .map_or(&self.fingerprint, |limit| &limit.fingerprint);
-        own == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
+        self.latest_fingerprint() == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
     }
 }
 

@@ -118,6 +118,22 @@ pub struct UserRequest {
     pub namespaces: Vec<model::Namespace>,
 }
 
+/// Asks for a new certificate for an existing user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct RenewalRequest {
+    /// The certificate signing request, PEM.
+    pub certificate_request: String,
+    /// How long the certificate is valid, in seconds. A user who expires needs it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub valid_seconds: Option<u64>,
+    /// The certificate that is in use, PEM. Of the user's earlier certificates, only this one stays
+    /// valid. The default is the latest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_in_use: Option<String>,
+}
+
 /// Asks for a link with which a browser signs in to the web page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

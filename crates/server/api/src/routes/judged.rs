@@ -35,7 +35,7 @@ const WITHOUT_EFFECTS: [(&str, &str); 10] = [
 /// policy is its refusal of limited users, which the router applies.
 const FOR_THE_CLUSTER: &str = "change_site create_token disable_alarms disable_network enable_alarms \
     enable_network open_volume_session prefer_network put_user recover relay_alarm \
-    renew_certificate replace_ca restore revoke_tokens set_backup_target set_front set_strictness";
+    renew_certificate renew_user replace_ca restore revoke_tokens set_backup_target set_front set_strictness";
 
 #[test]
 fn every_writing_route_is_judged() {

@@ -95,7 +95,7 @@ impl Secret {
     pub(super) async fn revoke(self, cluster: &ClusterHandle, user: &str) -> Result<(), ApiError> {
         let removed = cluster
             .records
-            .change_sign_ins(user, |all| self.take_from(all))
+            .change_user(user, |user| self.take_from(&mut user.sign_ins))
             .await;
         removed.map_err(|error| ApiError::registry("signing out", &error))?;
         let _ = timeout(MAX_LAG, self.ended(cluster.clone())).await;
@@ -129,7 +129,8 @@ async fn add(
 ) -> Result<Option<String>, ApiError> {
     let text = Uuid::new_v4().simple().to_string();
     let (new, now) = (Secret::new(kind, &text), clock::unix_time().as_secs());
-    let added = cluster.records.change_sign_ins(user, |all| {
+    let added = cluster.records.change_user(user, |user| {
+        let all = &mut user.sign_ins;
         all.retain(|sign_in| now < sign_in.expires);
         if all.iter().filter(|sign_in| sign_in.kind == kind).count() >= MAX_PER_KIND
             && let Some(oldest) = all.iter().position(|sign_in| sign_in.kind == kind)

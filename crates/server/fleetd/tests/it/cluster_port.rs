@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Api;
 use api::Listener;
-use api_types::v2::{ClusterStatus, JoinResponse, Role, User};
+use api_types::v2::{ClusterStatus, JoinResponse, RenewalRequest, Role, User, UserResponse};
 use hyper_util::rt::TokioIo;
 use identity::{Authority, Fingerprint, JoinToken, KeyPair, MachineIdentity, Subject};
 use members::ThisMember;
@@ -250,6 +250,51 @@ async fn removed_machine_and_user_lose_access_at_once() {
         let again = member.local(removal, &()).await;
         assert_eq!(again.status, 404, "{again:?}");
     }
+}
+
+#[tokio::test]
+async fn a_renewal_keeps_the_rights_and_the_certificate_in_use() {
+    let member = TestMember::init().await;
+    let first = member.add_limited_user("ci", Role::Operator, &["staging"]).await;
+    let line = "POST /fleet/v2/cluster/users/ci/renewal";
+    let request = |key_pair: &KeyPair, valid_seconds, in_use: Option<&Credentials>| RenewalRequest {
+        certificate_request: key_pair.certificate_request.clone(),
+        valid_seconds,
+        certificate_in_use: in_use.map(|it| it.certificate.clone()),
+    };
+    let renew = async |in_use: Option<&Credentials>| {
+        let key_pair = KeyPair::generate().unwrap();
+        let response = member.local(line, &request(&key_pair, Some(3600), in_use)).await;
+        let certificate = decode::<UserResponse>(&response).certificate;
+        let fingerprint = Fingerprint::of_pem(&certificate).unwrap().to_string();
+        member
+            .wait_for_access(|list| list.users["ci"].has_certificate(&fingerprint))
+            .await;
+        let key = key_pair.key;
+        Credentials { certificate, key }
+    };
+    let status = async |user: &Credentials| member.send(Some(user), UNITS).await.status;
+
+    // the answer to the first renewal does not arrive
+    let lost = renew(Some(&first)).await;
+    let second = renew(Some(&first)).await;
+    assert_eq!([status(&first).await, status(&lost).await, status(&second).await], [200, 401, 200]);
+    // a revoked certificate does not return by being named
+    let third = renew(Some(&lost)).await;
+    assert_eq!([status(&first).await, status(&lost).await], [401, 401]);
+    assert_eq!([status(&second).await, status(&third).await], [200, 200]);
+
+    let users: Vec<User> = decode(&member.local("GET /fleet/v2/cluster/users", &()).await);
+    assert_eq!(users[0].role, Role::Operator);
+    assert_eq!(users[0].namespaces, ["staging".parse().unwrap()]);
+    let without_end = request(&KeyPair::generate().unwrap(), None, None);
+    assert_eq!(member.local(line, &without_end).await.status, 400);
+    assert_eq!(member.send(Some(&third), line).await.status, 403);
+
+    member.local("DELETE /fleet/v2/cluster/users/ci", &()).await;
+    member.wait_for_access(|list| list.users.is_empty()).await;
+    assert_eq!([status(&second).await, status(&third).await], [401, 401]);
+    assert_eq!(member.local(line, &without_end).await.status, 404);
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! `fleetctl cluster user ...`: adds, removes and lists the users of the cluster.
 
+mod renew;
+
 use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
@@ -30,7 +32,11 @@ pub(crate) enum UserCommand {
     /// Add a user, and write the file with which the user connects
     #[command(after_help = ADD_HELP)]
     Add(UserAdd),
+    /// Give a user a new certificate, and write the user's file
+    Renew(renew::Options),
     /// Remove a user and revoke the user's certificate
+    // these abbreviations are older than `renew`
+    #[command(aliases = ["r", "re"])]
     Remove {
         /// Name of the user
         name: String,
@@ -94,8 +100,8 @@ impl From<RoleName> for Role {
 
 const ADD_HELP: &str = "\
 The file contains the user's private key. fleetctl uses it with --cluster FILE, or without an option
-if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file. A user
-whose certificate has expired, or is one of a replaced CA, can be added again.
+if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file.
+"fleetctl cluster user renew" replaces a certificate that expires.
 
 Units run as root, so an operator can take over the cluster: roles and --namespaces prevent
 mistakes, not attacks.
@@ -126,6 +132,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     match &options.command {
         Some(UserCommand::Add(options)) => add(client, options).await,
+        Some(UserCommand::Renew(options)) => renew::run(client, global, options).await,
         Some(UserCommand::Remove { name }) => remove(client, global, name).await,
         Some(UserCommand::SignIn { name, expires }) => sign_in(client, name, *expires).await,
         Some(UserCommand::List { output }) => list(client, *output).await,
@@ -148,7 +155,8 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         users
             .iter()
             .all(|user| user.name != *name || user.needs_certificate),
-        "user {name} exists: remove it first with \"fleetctl cluster user remove {name}\""
+        "user {name} exists: remove it first with \"fleetctl cluster user remove {name}\", or \
+         \"renew\" its certificate"
     );
     if options.expires.is_some() {
         // an earlier server would issue a certificate that never expires

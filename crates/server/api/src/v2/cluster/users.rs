@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use admission::Change;
-use api_types::v2::{Role, SignInLink, SignInRequest, User, UserRequest, UserResponse};
+use api_types::v2::{RenewalRequest, Role, SignInLink, SignInRequest, User, UserRequest, UserResponse};
 use api_types::warning::lost_login;
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -60,13 +60,7 @@ pub(crate) async fn put(
             "an admin cannot be limited to namespaces; use the role operator",
         ));
     }
-    let valid = request.valid_seconds;
-    if valid.is_some_and(|seconds| !(1..=MAX_VALID_SECONDS).contains(&seconds)) {
-        return Err(ApiError::bad_request(
-            "a certificate that expires is valid for at least one second and at most 100 years",
-        ));
-    }
-    let expires = valid.map(|seconds| clock::unix_time().as_secs() + seconds);
+    let expires = expiry(request.valid_seconds)?;
     let authority = read_authority(cluster).await?;
     let (role, request) = (request.role, request.certificate_request);
     let (user, response) = issue(cluster, authority, request, &name, role, expires).await?;
@@ -79,6 +73,65 @@ pub(crate) async fn put(
         namespaces,
         ..response
     }))
+}
+
+/// `POST /fleet/v2/cluster/users/NAME/renewal` gives a user a new certificate.
+///
+/// The certificate in use stays valid, so a user whose new one gets lost on its way keeps access.
+pub(crate) async fn renew(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    body: JsonBody<RenewalRequest>,
+) -> Result<Json<UserResponse>, ApiError> {
+    let (cluster, request) = (api.cluster()?, body.read().await?);
+    let failed = |error| ApiError::registry("renewing a user", &error);
+    let list = cluster.records.read_access_list().await.map_err(failed)?;
+    let present = list.users.get(&name);
+    let present = present.ok_or_else(|| ApiError::not_found("user does not exist"))?;
+    let expires = expiry(request.valid_seconds)?;
+    if expires.is_none() && present.expiry().is_some() {
+        return Err(ApiError::bad_request(
+            "the user expires; say for how long to renew, as with --expires 90d",
+        ));
+    }
+    let in_use = request.certificate_in_use.as_deref().map(Fingerprint::of_pem);
+    let in_use = in_use.transpose().map_err(ApiError::bad_request)?;
+    let kept = in_use
+        .map(|fingerprint| fingerprint.to_string())
+        .filter(|fingerprint| present.has_certificate(fingerprint))
+        .unwrap_or_else(|| present.latest_fingerprint().to_owned());
+
+    let (authority, request) = (read_authority(cluster).await?, request.certificate_request);
+    let (new, response) = issue(cluster, authority, request, &name, present.role, expires).await?;
+    let namespaces = present.namespaces().to_vec();
+    let renewed = cluster.records.change_user(&name, |user| {
+        // another admin may have added the user again meanwhile, with other rights
+        let is_same = user.latest_fingerprint() == present.latest_fingerprint();
+        *user = UserRecord {
+            previous_fingerprint: Some(kept.clone()),
+            sign_ins: user.sign_ins.clone(),
+            unknown_fields: user.unknown_fields.clone(),
+            ..new.clone().limited_to(namespaces.clone())
+        };
+        is_same
+    });
+    if !renewed.await.map_err(failed)? {
+        return Err(ApiError::conflict("the user has just changed; try again"));
+    }
+    Ok(Json::of(&UserResponse {
+        namespaces,
+        ..response
+    }))
+}
+
+/// Returns the end of a certificate that is issued now, in seconds since the Unix epoch.
+fn expiry(valid_seconds: Option<u64>) -> Result<Option<u64>, ApiError> {
+    if valid_seconds.is_some_and(|seconds| !(1..=MAX_VALID_SECONDS).contains(&seconds)) {
+        return Err(ApiError::bad_request(
+            "a certificate that expires is valid for at least one second and at most 100 years",
+        ));
+    }
+    Ok(valid_seconds.map(|seconds| clock::unix_time().as_secs() + seconds))
 }
 
 /// Signs a user's certificate. Returns the record that makes members accept it, and what the user
@@ -179,7 +232,7 @@ pub(crate) async fn sign_in(
         .is_some_and(|user| !list.admits(user, now))
     {
         return Err(ApiError::conflict(
-            "the user's certificate has ended; add the user again",
+            "the user's certificate has ended; renew it with \"fleetctl cluster user renew\"",
         ));
     }
     let expires = now + valid_seconds;

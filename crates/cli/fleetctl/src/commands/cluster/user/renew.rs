@@ -1,0 +1,83 @@
+//! `fleetctl cluster user renew`: gives a user a new certificate, without a moment in which none works.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use api_types::v2::RenewalRequest;
+use clap::Args;
+use client::Client;
+use identity::{KeyPair, UserFile, check_user_name};
+use terminal::output;
+
+use crate::args::{GlobalOptions, values};
+use crate::server_selection::Servers;
+use crate::timestamp;
+
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Name of the user
+    name: String,
+    /// Time after which the new certificate expires, e.g. 90d; needed for a user who expires
+    #[arg(long, value_name = "TIME", value_parser = values::time_span_seconds)]
+    expires: Option<u64>,
+    /// File to write [default: NAME.json, or the file with which you are logged in as NAME]
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+const HELP: &str = "\
+The user keeps the role, the namespaces and the sessions in the web UI. The previous file works until
+it expires, or until the next renewal. If a file has leaked, remove the user instead.
+
+Example:
+  fleetctl cluster user renew alice --expires 90d";
+
+pub(super) async fn run(
+    client: &Client,
+    global: &GlobalOptions,
+    options: &Options,
+) -> anyhow::Result<()> {
+    let name = &options.name;
+    check_user_name(name)?;
+    let login = Servers::select(global)?.user_file;
+    let own = login.and_then(|path| Some((UserFile::load(&path).ok()?, path)));
+    let (own_file, own_path) = own.filter(|(file, _)| file.user == *name).unzip();
+    let path = options.file.clone().or_else(|| own_path.clone());
+    let path = path.unwrap_or_else(|| format!("{name}.json").into());
+    // any other file may be the only key to another cluster
+    let is_login = own_path.is_some_and(|own| own == path);
+    ensure!(
+        is_login || !path.exists(),
+        "{} exists: delete it or select another file with --file",
+        path.display()
+    );
+
+    let key_pair = KeyPair::generate()?;
+    let request = RenewalRequest {
+        certificate_request: key_pair.certificate_request,
+        valid_seconds: options.expires,
+        certificate_in_use: own_file.map(|file| file.certificate),
+    };
+    let renewed = client.renew_user(name, &request).await;
+    let renewed = renewed.with_context(|| format!("Unable to renew user {name}"))?;
+    let file = UserFile {
+        user: name.clone(),
+        members: renewed.members,
+        ca: renewed.ca,
+        certificate: renewed.certificate,
+        key: key_pair.key,
+    };
+    // write through a link, as to a file in a directory of dotfiles
+    let target = path.canonicalize().unwrap_or_else(|_| path.clone());
+    file.save(&target, is_login)?;
+    output::print(&format!(
+        "User {name} renewed; {} has the new certificate",
+        path.display()
+    ));
+    if let Some(expires) = renewed.expires {
+        let time = timestamp::format(expires, false);
+        output::print(&format!("The certificate expires at {time}"));
+    }
+    Ok(())
+}

@@ -234,6 +234,12 @@ fn https() -> Result<()> {
     guide::follow(&cluster, "guides/https.md")
 }
 
+fn web_ui() -> Result<()> {
+    let cluster = boot("guide-web-ui")?;
+    prepare_https(&cluster)?;
+    guide::follow(&cluster, "guides/web-page.md")
+}
+
 fn postgres() -> Result<()> {
     let cluster = boot("guide-postgres")?;
     copy_unit_files(&cluster, "examples/postgres-ha")?;
@@ -344,7 +350,6 @@ mod long {
         health: "guides/health-checks.md",
         jobs: "guides/jobs.md",
         placement: "guides/placement.md",
-        page: "guides/web-page.md",
     }
 
     crate::support::tests! {
@@ -366,5 +371,6 @@ mod long {
         postgres,
         machine_loss,
         shop,
+        web_ui,
     }
 }

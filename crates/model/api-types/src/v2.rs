@@ -63,7 +63,7 @@ pub use deployment::{
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
 pub use extensible::Extensible;
-pub use front::{DomainStatus, FrontMachine, FrontSettings, FrontStatus, SiteChange};
+pub use front::{DomainStatus, FrontMachine, FrontSettings, FrontStatus, SiteChange, WebUi};
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use load::{Disk, Figures, Load, MachineLoad, MemoryLimit, Pressure, Sample, Space, UnitLoad};
 pub use machine::{

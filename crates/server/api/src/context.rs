@@ -10,6 +10,7 @@ mod member_reports;
 pub(crate) mod restart_compat;
 pub(crate) mod shared_answers;
 
+use std::net::SocketAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,6 +92,7 @@ pub struct Api {
     pub(super) cluster: Option<ClusterHandle>,
     /// The permanent address of the web page, without a slash at its end.
     pub(super) web_url: Option<String>,
+    pub(super) web_listen: Option<SocketAddr>,
     /// The files of units. `None` if the API only serves the records.
     pub(super) contents: Option<Contents>,
     /// What the members have last reported.
@@ -150,6 +152,7 @@ impl Api {
             closing,
             cluster: None,
             web_url: None,
+            web_listen: None,
             contents: None,
             reports: Reports::default(),
             flawless_units: FlawlessUnits::default(),
@@ -187,9 +190,10 @@ impl Api {
         self
     }
 
-    /// Sets the permanent address of the web page, as browsers write it in `Origin`.
-    pub fn with_web_url(mut self, url: Option<String>) -> Self {
-        self.web_url = url;
+    /// Sets the permanent address of the web UI, as browsers write it in `Origin`, and where this
+    /// machine serves it.
+    pub fn with_web_ui(mut self, url: Option<String>, listen: Option<SocketAddr>) -> Self {
+        (self.web_url, self.web_listen) = (url, listen);
         self
     }
 

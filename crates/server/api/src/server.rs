@@ -88,8 +88,8 @@ impl Api {
     /// # Errors
     /// The address cannot be used.
     #[boxed::future]
-    pub async fn serve_web_page(self, address: SocketAddr) -> io::Result<()> {
-        let Some(url) = self.web_url.clone() else {
+    pub async fn serve_web_page(self) -> io::Result<()> {
+        let (Some(url), Some(address)) = (self.web_url.clone(), self.web_listen) else {
             return Ok(());
         };
         let Some(cluster) = self.cluster.clone() else {

@@ -265,7 +265,7 @@ impl Daemon {
             .with_fence_agent(fence_agent)
             .with_etcd_problems(daemon.etcd_problems.subscribe());
         daemon.serve_api(&api, listeners, cluster.as_ref());
-        daemon.serve_web_page(api, &config);
+        daemon.serve_web_page(api);
         let handle = cluster.as_ref().map(|parts| parts.cluster.clone());
         if let Some(cluster) = cluster {
             daemon.start_failure_detector(cluster.cluster.clone());

@@ -7,7 +7,9 @@ use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, wait_for};
 
 use super::browser::{Browser, Scripts, TIMEOUT};
-use crate::support::SLEEP;
+use crate::eventually::wait_for_text;
+use crate::front;
+use crate::support::{SLEEP, ensure_failed_with};
 
 /// The first machine of a lab.
 const SITE: &str = "http://10.99.0.11:7444";
@@ -23,6 +25,35 @@ fn boot(name: &str, machines: usize, url: &str) -> Result<Cluster> {
 fn link(cluster: &Cluster, arguments: &str) -> Result<String> {
     let link = cluster.fleetctl(&format!("cluster user sign-in {arguments}"))?;
     Ok(link.trim().to_owned())
+}
+
+#[test]
+fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
+    const URL: &str = "https://fleet.example.com";
+    let fleet = Fleet::built()?.conf(format!("web_url={URL}"));
+    let cluster = Cluster::boot(Lab::unique("page-front")?, 2, Backing::EmbeddedStore, &fleet)?;
+    front::enable(&cluster)?;
+    let wrong = cluster.try_fleetctl("cluster front set other.example.com --web-ui")?;
+    ensure_failed_with(&wrong, "set web_url=https://other.example.com")?;
+    cluster.write_unit("own.caddy", "header X-Own yes")?;
+    for option in ["--directives own.caddy", "--web-ui", "--web-ui"] {
+        cluster.fleetctl(&format!("cluster front set fleet.example.com {option}"))?;
+    }
+    let directives = cluster.fleetctl("cluster front cat fleet.example.com")?;
+    ensure!(directives.lines().count() == 2, "{directives}");
+
+    cluster.fleetctl("cluster user add alice --role admin --expires 1d")?;
+    cluster.fleetctl("--cluster ./alice.json cluster user renew alice --expires 90d")?;
+    let link = wait_for("a link for the new certificate", TIMEOUT, || {
+        cluster.fleetctl("--cluster ./alice.json cluster user sign-in alice")
+    })?;
+    let (lab, m1, m2) = (&cluster.lab, cluster.machine("m1")?, cluster.machine("m2")?);
+    wait_for("the certificate", TIMEOUT, || front::get(lab, m1, link.trim()))?;
+    ensure!(front::get(lab, m1, URL).is_err(), "a stranger gets the overview");
+    let sign_in = format!("-X POST -H Origin:{URL} -c cookies {}", link.trim());
+    front::get(lab, m1, &sign_in)?;
+    let overview = || front::get(lab, m2, &format!("-b cookies {URL}"));
+    wait_for_text(&["alice"], overview).map(drop)
 }
 
 /// curl takes the place of the proxy.

@@ -54,6 +54,19 @@ pub struct FrontStatus {
     /// Why the `traffic` of the domains lacks the requests of a machine, by machine ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uncounted: BTreeMap<String, String>,
+    /// The web UI of the machine that answers, if it has a permanent address.
+    #[serde(rename = "webUI", skip_serializing_if = "Option::is_none")]
+    pub web_ui: Option<WebUi>,
+}
+
+/// Where a machine serves the web UI.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct WebUi {
+    /// `web_url`: the address in a browser, without a slash at its end.
+    pub url: String,
+    /// `web_listen`: the address and port without TLS.
+    pub listen: std::net::SocketAddr,
 }
 
 /// A machine of the front.

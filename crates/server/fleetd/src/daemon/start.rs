@@ -45,7 +45,7 @@ impl Daemon {
             self.components.api.closing(),
         )
         .with_brake_percent(config.brake_percent)
-        .with_web_url(config.web_url.clone())
+        .with_web_ui(config.web_url.clone(), config.web_listen)
         .with_cluster(cluster.map(|parts| parts.cluster.clone()))
         .with_tools(machine_id, tools, self.agent.unit_history())
         .with_containers(self.agent.containers().clone())
@@ -84,11 +84,9 @@ impl Daemon {
 
     /// Serves the web page at `web_listen`. Tries again while that address is in use, or the
     /// machine does not have it yet.
-    pub(super) fn serve_web_page(&self, api: Api, config: &Config) {
-        if let Some(address) = config.web_listen {
-            let serve = move || api.clone().serve_web_page(address);
-            self.components.api.spawn_supervised("web page", serve);
-        }
+    pub(super) fn serve_web_page(&self, api: Api) {
+        let serve = move || api.clone().serve_web_page();
+        self.components.api.spawn_supervised("web page", serve);
     }
 
     /// Monitors an external etcd, and publishes its problems in `etcd_problems`.

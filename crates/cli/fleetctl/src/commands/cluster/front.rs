@@ -1,5 +1,7 @@
 //! `fleetctl cluster front`: runs Caddy for the domains of units.
 
+mod web_ui;
+
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -38,7 +40,7 @@ enum Command {
         /// Host name
         host: String,
         /// Directives of a Caddyfile, applied before a request reaches the units; /dev/null removes them
-        #[arg(long, value_name = "FILE", required_unless_present_any = ["certificate", "access_log", "error_page"])]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["certificate", "access_log", "error_page", "web_ui"])]
         directives: Option<PathBuf>,
         /// Files with the certificate, its chain and its private key (PEM); /dev/null removes them
         #[arg(long, value_name = "FILE", num_args = 1..)]
@@ -49,6 +51,9 @@ enum Command {
         /// HTML to show when no instance answers; /dev/null removes it
         #[arg(long, value_name = "FILE")]
         error_page: Option<PathBuf>,
+        /// Serve the web UI at this host name, which must be that of web_url in fleet.conf
+        #[arg(long)]
+        web_ui: bool,
     },
     /// Print the directives of a host name
     Cat {
@@ -142,6 +147,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             certificate,
             access_log,
             error_page,
+            web_ui,
         } => {
             // a server of an earlier release would ignore these
             if access_log.is_some() || error_page.is_some() {
@@ -151,8 +157,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
                 )?;
             }
             let host = &host_name(host)?;
+            let mut directives = read(directives.as_slice())?;
+            if *web_ui {
+                directives = Some(web_ui::add_to(directives, client, &front, host).await?);
+            }
             let change = SiteChange {
-                directives: read(directives.as_slice())?,
+                directives,
                 certificate: read(certificate)?,
                 access_log: *access_log,
                 error_page: read(error_page.as_slice())?,

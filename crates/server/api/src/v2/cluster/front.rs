@@ -284,6 +284,8 @@ async fn status(
     status.domains.retain(|domain| {
         !reach.is_limited() || domain.units.keys().any(|unit| reach.contains(unit))
     });
+    let web_ui = api.web_url.clone().zip(api.web_listen);
+    status.web_ui = web_ui.map(|(url, listen)| api_types::v2::WebUi { url, listen });
     Ok(status)
 }
 

@@ -123,8 +123,11 @@ stories! {
         let id = cluster.machine(to)?.id().to_owned();
         cluster.fleetctl(&format!("move db.service {id}"))?;
         let active_on = ensure_moved_without_overlap(cluster, &before)?;
-        // both machines learn the latest revision when they renew their leases
-        std::thread::sleep(TTL);
+        // The machine learns the latest revision when it renews its lease. The first renewal may have
+        // begun before the move.
+        for _ in 0..2 {
+            wait_for_renewal(cluster.machine(&active_on)?)?;
+        }
 
         let back = host_uptime()?;
         backup_or_restore(cluster, true)?;

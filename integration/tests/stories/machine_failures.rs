@@ -44,7 +44,7 @@ fn ensure_other_units_undisturbed(
 }
 
 stories! {
-    units_move_after_a_power_loss_as_soon_as_the_lease_expires(3)
+    units_move_after_a_power_loss_as_soon_as_the_lease_expires(3, short)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let (unit, victim) = start_jobs_on_several_machines(cluster, 6)?;
         let before = running_units(cluster)?;

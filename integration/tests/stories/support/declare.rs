@@ -3,7 +3,7 @@
 /// Defines stories that run on both kinds of store:
 /// `name(machines) fn story(cluster: &mut Cluster) -> Result<()> { … }`.
 ///
-/// The test on etcd is always in a module `long`. A word after the number of machines changes the
+/// The test on etcd is in a module `long`. A word after the number of machines changes that, or the
 /// test on the embedded store:
 ///
 /// | head | test on the embedded store |
@@ -11,6 +11,7 @@
 /// | `name(2)` | boots a cluster of its own |
 /// | `name(2, shared)` | takes its turn on a [shared cluster](super::shared_cluster) |
 /// | `name(2, long)` | boots a cluster of its own, and is in the module `long` |
+/// | `name(2, short)` | boots a cluster of its own; the test on etcd is short too |
 macro_rules! stories {
     ($($(#[$doc:meta])* $story:ident($machines:literal $(, $mark:ident)?) $body:item)*) => {$(
         $(#[$doc])*
@@ -36,6 +37,10 @@ macro_rules! stories {
             use super::story;
             crate::support::stories!(@test on_etcd, $story, "-e", $machines, Etcd);
         }
+    };
+    (@tests $story:ident, $machines:literal, short) => {
+        crate::support::stories!(@test on_the_embedded_store, $story, "-s", $machines, EmbeddedStore);
+        crate::support::stories!(@test on_etcd, $story, "-e", $machines, Etcd);
     };
     (@tests $story:ident, $machines:literal, long) => {
         mod long {

@@ -19,6 +19,10 @@ pub(super) enum Visits {
     Untimed,
 }
 
+/// How many more requests a site may miss in a shutdown of all machines: those of 30 seconds. A plain
+/// server starts its units when it boots, and a cluster only when it has a quorum and their data.
+const COST_OF_A_COLD_START: usize = 30 * 20;
+
 /// A service of the application. The three instances of the site count together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Service {
@@ -89,7 +93,11 @@ impl Harm {
     }
 
     /// Describes each figure in which this harm exceeds that of the plain server.
-    pub(super) fn beyond(&self, plain: &Harm, visits: Visits) -> Vec<String> {
+    pub(super) fn beyond(&self, plain: &Harm, kind: Kind, visits: Visits) -> Vec<String> {
+        let allowance = match kind {
+            Kind::Shutdown | Kind::ShutdownHolderLast => COST_OF_A_COLD_START,
+            _ => 0,
+        };
         let mut excesses = Vec::new();
         for service in Service::ALL {
             let [own, plain] = [self, plain].map(|harm| harm.0[service as usize]);
@@ -97,8 +105,8 @@ impl Harm {
                 ("lost writes", own.lost, plain.lost),
                 ("restarts", own.restarts, plain.restarts),
             ];
-            if Service::SITES.contains(&service) && (visits == Visits::Counted || plain.failed == 0)
-            {
+            let is_counted = visits == Visits::Counted || plain.failed == 0;
+            if Service::SITES.contains(&service) && is_counted && own.failed > plain.failed + allowance {
                 figures.push(("failed requests", own.failed, plain.failed));
             }
             // a restart ends the connections on the plain server too
@@ -180,7 +188,20 @@ impl fmt::Display for Table {
 
 #[cfg(test)]
 mod tests {
-    use super::{Harm, Service, Visits};
+    use super::{COST_OF_A_COLD_START, Harm, Kind, Service, Visits};
+
+    #[test]
+    fn only_a_shutdown_of_all_machines_may_cost_more_requests_and_not_any_number() {
+        let excesses = |kind, more| {
+            let (mut cluster, mut plain) = (Harm::default(), Harm::default());
+            plain.of(Service::Site).failed = 100;
+            cluster.of(Service::Site).failed = 100 + more;
+            cluster.beyond(&plain, kind, Visits::Counted).len()
+        };
+        assert_eq!(excesses(Kind::Shutdown, COST_OF_A_COLD_START), 0);
+        assert_eq!(excesses(Kind::Shutdown, COST_OF_A_COLD_START + 1), 1);
+        assert_eq!(excesses(Kind::Reboot, 1), 1);
+    }
 
     #[test]
     fn a_restart_of_one_service_does_not_excuse_that_of_another() {
@@ -188,10 +209,10 @@ mod tests {
         plain.of(Service::Site).restarts = 3;
         cluster.of(Service::Site).restarts = 1;
         cluster.of(Service::Site).extra_copies = 1;
-        assert!(cluster.beyond(&plain, Visits::Counted).is_empty());
+        assert!(cluster.beyond(&plain, Kind::Release, Visits::Counted).is_empty());
         cluster.of(Service::Redis).restarts = 1;
         assert_eq!(
-            cluster.beyond(&plain, Visits::Counted),
+            cluster.beyond(&plain, Kind::Release, Visits::Counted),
             ["restarts of redis: 1, on the plain server 0"]
         );
     }
@@ -200,8 +221,8 @@ mod tests {
     fn connections_may_end_only_if_the_plain_server_restarts_their_service() {
         let (mut cluster, mut plain) = (Harm::default(), Harm::default());
         cluster.of(Service::Redis).resets = 2;
-        assert_eq!(cluster.beyond(&plain, Visits::Counted).len(), 1);
+        assert_eq!(cluster.beyond(&plain, Kind::Release, Visits::Counted).len(), 1);
         plain.of(Service::Redis).restarts = 1;
-        assert!(cluster.beyond(&plain, Visits::Counted).is_empty());
+        assert!(cluster.beyond(&plain, Kind::Release, Visits::Counted).is_empty());
     }
 }

@@ -226,7 +226,7 @@ fn play_day(day: Day, sides: [&dyn Side; 2], mut patroni: Option<Patroni<'_>>) -
             _ if interrupt.received() => break,
             Ok([cluster, plain]) => {
                 note(&format!("cluster: {cluster}\nplain:   {plain}"));
-                for excess in cluster.beyond(plain, day.visits) {
+                for excess in cluster.beyond(plain, event.kind, day.visits) {
                     note(&format!("WORSE: {excess}"));
                     failures.push(format!("{event}: {excess}"));
                 }
@@ -249,6 +249,6 @@ fn play_day(day: Day, sides: [&dyn Side; 2], mut patroni: Option<Patroni<'_>>) -
     }
     ensure!(failures.is_empty(), "failures:\n{}", failures.join("\n"));
     ensure!(!interrupt.received(), "interrupted before the end");
-    println!("  no lost write, restart or failed visit that the plain server does not have");
+    println!("  no more harm than on the plain server, apart from the cost of a cold start");
     Ok(())
 }

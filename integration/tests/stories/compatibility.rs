@@ -1,6 +1,7 @@
 //! The scripts in `integration/compatibility` give the results that each released version has given.
 //! Its README describes them.
 
+mod behavior;
 mod cases;
 mod generated;
 mod player;
@@ -19,7 +20,7 @@ const EXAMPLES: &str = "examples.tar.gz";
 
 #[test]
 fn results_are_those_of_each_released_version() -> Result<()> {
-    let scripts = Script::read_all()?;
+    let scripts = Script::read_all(&script::directory())?;
     let present = play_all("scripts", Fleet::built()?, &Vec::from_iter(&scripts))?;
     let mut problems = Vec::new();
     for (script, present) in scripts.iter().zip(&present) {
@@ -27,18 +28,8 @@ fn results_are_those_of_each_released_version() -> Result<()> {
             if !script.is_for(version) {
                 continue;
             }
-            let (number, recorded) = (version.number, recording::read(version, script)?);
-            for ((step, earlier), present) in script.compared_steps().zip(&recorded).zip(present) {
-                let (place, command) = (&step.place, &step.text);
-                match (step.accepts(present, earlier), step.differs_from(number)) {
-                    (false, false) => problems.push(format!(
-                        "{place}: {command}\n{}-- {number}: {earlier}-- now: {present}",
-                        present.lost_values(earlier)
-                    )),
-                    (true, true) => problems.push(format!("{place}: no difference from {number}")),
-                    _ => {}
-                }
-            }
+            let recorded = recording::read(version, script)?;
+            problems.extend(script.problems(present, &recorded, version.number));
         }
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
@@ -67,7 +58,7 @@ mod long {
     /// With `UPDATE=1`, records the results that are missing or differ.
     #[test]
     fn the_released_programs_give_the_recorded_results() -> Result<()> {
-        let (all, updates) = (Script::read_all()?, std::env::var_os("UPDATE").is_some());
+        let (all, updates) = (Script::read_all(&script::directory())?, std::env::var_os("UPDATE").is_some());
         let selected = std::env::var("RELEASE").ok();
         let is_selected = |it: &Version| selected.as_ref().is_none_or(|number| number == it.number);
         ensure!(

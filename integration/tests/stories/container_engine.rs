@@ -24,7 +24,7 @@ const PUSH_IMAGE: &str = "set -e
     docker push $1/library/busybox";
 
 /// Gives a machine the image `box`, which has the programs of busybox.
-fn import_image(machine: &Machine, engine: &str) -> Result<()> {
+pub(crate) fn import_image(machine: &Machine, engine: &str) -> Result<()> {
     let script = r#"cd "$(mktemp -d)"; mkdir bin; cp /usr/bin/busybox bin
         for name in sh sleep rm false httpd; do ln -s busybox bin/$name; done
         [ $0 = podman ] || systemctl start docker.service

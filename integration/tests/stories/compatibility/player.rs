@@ -24,10 +24,18 @@ const EMPTY_THE_CLUSTER: &str = "fleetctl destroy $(fleetctl list-unit-files --n
 
 /// Plays scripts on a new cluster. Returns the outcomes of the compared steps of each.
 pub(super) fn play_all(name: &str, fleet: Fleet, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
+    play_on(&boot(Lab::unique(name)?, fleet)?, name, scripts)
+}
+
+pub(super) fn boot(lab: Lab, fleet: Fleet) -> Result<Cluster> {
     // under load, the default of some releases would lose a machine
     let fleet = fleet.conf("agent_ttl=30s");
     let count = MACHINES.len();
-    let cluster = Cluster::boot(Lab::unique(name)?, count, Backing::EmbeddedStore, &fleet)?;
+    Cluster::boot(lab, count, Backing::EmbeddedStore, &fleet)
+}
+
+/// As [`play_all`], on a cluster from [`boot`]. `name` is for the log.
+pub(super) fn play_on(cluster: &Cluster, name: &str, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
     let mut machines: Vec<&Machine> = cluster.lab.machines().iter().collect();
     machines.sort_by_key(|machine| machine.id());
     let play = |script: &&Script| {
@@ -94,6 +102,8 @@ impl Player<'_> {
         let script = format!(
             "{}; api() {{ path=$1; shift; curl -s --unix-socket /run/fleet.sock \
              -H 'Content-Type: application/json' \"$@\" \"http://fleet/fleet/$path\"; }}; \
+             visit() {{ url=$1; shift; curl -s --noproxy '*' -m 20 -w '%{{http_code}}\\n' \
+             --connect-to ::127.0.0.1: \"$@\" \"http://$url\"; }}; \
              mkdir -p {directory} && cd {directory} && {{ {command}\n}}",
             ids.join("; ")
         );

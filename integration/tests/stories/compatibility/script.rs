@@ -59,15 +59,14 @@ impl Step {
         }
     }
 
-    pub(super) fn differs_from(&self, version: &str) -> bool {
+    fn differs_from(&self, version: &str) -> bool {
         self.differences.iter().any(|it| it == version)
     }
 }
 
 impl Script {
-    /// Reads all scripts, or the one that `SCRIPT` names.
-    pub(super) fn read_all() -> Result<Vec<Script>> {
-        let directory = directory();
+    /// Reads all scripts of a directory, or the one that `SCRIPT` names.
+    pub(super) fn read_all(directory: &Path) -> Result<Vec<Script>> {
         let selected = std::env::var("SCRIPT").ok();
         let mut scripts = Vec::new();
         for entry in directory.read_dir()? {
@@ -91,6 +90,24 @@ impl Script {
     /// Whether a release has the commands of this script.
     pub(super) fn is_for(&self, version: Version) -> bool {
         Version::RELEASED[self.since..].contains(&version)
+    }
+
+    /// Describes each result that differs from that of a release without a `differs` line, and each
+    /// such line without a difference.
+    pub(super) fn problems(&self, present: &[Outcome], earlier: &[Outcome], release: &str) -> Vec<String> {
+        let results = self.compared_steps().zip(present).zip(earlier);
+        let problems = results.filter_map(|((step, present), earlier)| {
+            let (place, command) = (&step.place, &step.text);
+            match (step.accepts(present, earlier), step.differs_from(release)) {
+                (false, false) => Some(format!(
+                    "{place}: {command}\n{}-- {release}: {earlier}-- now: {present}",
+                    present.lost_values(earlier)
+                )),
+                (true, true) => Some(format!("{place}: no difference from {release}: {present}")),
+                _ => None,
+            }
+        });
+        problems.collect()
     }
 
     pub(super) fn compared_steps(&self) -> impl Iterator<Item = &Step> {

@@ -23,6 +23,10 @@ const ON_MACHINE: [&str; 7] = [
 /// Where programs keep data.
 const DATA: &str = "/data /dev /home /media /mnt /opt /root /run /srv /tmp /var";
 
+/// The variables that list where programs and libraries are found. Those places are only read.
+const SEARCH_PATHS: &str =
+    "CLASSPATH GEM_PATH LD_LIBRARY_PATH MANPATH NODE_PATH PATH PERL5LIB PYTHONPATH RUBYLIB";
+
 /// The program whose arguments are being read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Program {
@@ -114,7 +118,12 @@ impl Footprint {
     /// Adds the paths in a text, and the ports on loopback.
     pub(super) fn add_places(&mut self, text: &str, may_write: bool) {
         let mut previous = "";
-        for word in words(text) {
+        let parts = text.split_whitespace();
+        let with_access = parts.flat_map(|part| {
+            let may_write = may_write && !is_search_path(part);
+            words(part).map(move |word| (word, may_write))
+        });
+        for (word, may_write) in with_access {
             if previous.ends_with("localhost") || previous.ends_with("127.0.0.1") {
                 let is_udp = false;
                 self.add(
@@ -179,4 +188,26 @@ fn is_engine(word: &str) -> bool {
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && !"%*-./@_".contains(c))
         .filter(|word| !word.is_empty())
+}
+
+/// Whether a text is an assignment such as `PATH=/usr/bin:/opt/bin`.
+fn is_search_path(text: &str) -> bool {
+    let assignment = text.trim_start_matches(['"', '\'']).split_once('=');
+    assignment.is_some_and(|(name, _)| SEARCH_PATHS.split(' ').any(|known| known == name))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_search_path_is_only_read() {
+        let mut footprint = Footprint::default();
+        let may_write = true;
+        footprint.add_places("\"PATH=/usr/bin:/opt/bin\" DB_PATH=/opt/db", may_write);
+        let usage = |path| footprint.resources[&Resource::path(path).unwrap()];
+        assert!(usage("/opt/bin") == Usage::Names);
+        assert!(usage("/opt/db") == Usage::MayWrite);
+    }
 }

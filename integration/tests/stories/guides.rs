@@ -147,6 +147,7 @@ fn backup() -> Result<()> {
 }
 
 /// The tutorial's application is restored on its cluster, and then on a new one.
+#[test]
 fn restore() -> Result<()> {
     let old = boot_for_tutorial("guide-lost")?;
     guide::follow(&old, "tutorial.md#Deploy the application")?;
@@ -361,7 +362,6 @@ mod long {
         install,
         migrate_from_fleet,
         backup,
-        restore,
         connect_services,
         containers_and_compose,
         etcd,

@@ -36,7 +36,7 @@ fn shell(machine: &Machine, script: &str) -> Result<String> {
     machine.read(["sh", "-c", script])
 }
 
-/// Waits until the metrics or a web page of m1 have all these texts.
+/// Waits until the metrics or a web UI of m1 have all these texts.
 fn wait_for_page(cluster: &Cluster, path: &str, texts: &[&str]) -> Result<()> {
     let curl = format!("curl -sSL --unix-socket /run/fleet.sock http://fleet/{path}");
     wait_for_text(texts, || shell(cluster.machine("m1")?, &curl)).map(drop)

@@ -1,4 +1,4 @@
-//! The web page, in a real browser.
+//! The web UI, in a real browser.
 
 mod access;
 mod application;

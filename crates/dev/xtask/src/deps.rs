@@ -45,7 +45,7 @@ pub(crate) const PATRONI: Packages = &[
     "python3-etcd",
 ];
 
-/// The browser in which the web page is tested.
+/// The browser in which the web UI is tested.
 pub(crate) const BROWSER: Packages = &["chromium", "chromium-driver"];
 
 /// What the stories of `cargo xtask test` run.

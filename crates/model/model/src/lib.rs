@@ -32,7 +32,7 @@
 //! | [`volume`] | the directories in which units keep data, and their records |
 //! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`superseded`] | which connections end after a failover |
-//! | [`text`], [`escape`] | phrases that the command line and the web page share |
+//! | [`text`], [`escape`] | phrases that the command line and the web UI share |
 //!
 //! The crate has no clock, no randomness and no I/O: time is an argument.
 

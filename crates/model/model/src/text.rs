@@ -1,4 +1,4 @@
-//! Phrases that the command line and the web page share.
+//! Phrases that the command line and the web UI share.
 
 use crate::format_time_span;
 

@@ -123,7 +123,7 @@ impl Line {
     }
 
     /// What the line means to its author. As in fleet 1.0, all white space around a name is left out,
-    /// such as the no-break spaces of text that was copied from a web page.
+    /// such as the no-break spaces of text that was copied from a web UI.
     pub(crate) fn intended_item(&self) -> Result<Item<'_>, ParseErrorKind> {
         self.item_with(str::trim)
     }

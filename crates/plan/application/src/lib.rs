@@ -1,7 +1,7 @@
 //! What a name stands for, and whether an application works.
 //!
 //! An *application* is a set, as its user sees it. Both questions are answered from the lists of the
-//! API, so fleetctl and the web page agree, and show only what their user may see.
+//! API, so fleetctl and the web UI agree, and show only what their user may see.
 //!
 //! | file | question |
 //! |---|---|

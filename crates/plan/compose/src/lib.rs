@@ -119,7 +119,7 @@ pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversi
         .zip(text.lines())
         .filter(|(_, line)| line.contains('\u{a0}'));
     let suspects = BTreeSet::from_iter(lines.map(|(number, _)| number));
-    // text copied from a web page may have no-break spaces, which cause errors up to a line away
+    // text copied from a web UI may have no-break spaces, which cause errors up to a line away
     let explain = |Problem { line, mut message }| {
         if let Some(near) = suspects.range(line.saturating_sub(1)..=line + 1).next() {
             message +=

@@ -93,7 +93,7 @@ impl AccessRules {
     }
 }
 
-/// Checks whether a caller may see the web page, and returns whether it offers actions. Each request that the
+/// Checks whether a caller may see the web UI, and returns whether it offers actions. Each request that the
 /// page makes for the caller is checked like any other.
 ///
 /// # Errors

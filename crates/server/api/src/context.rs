@@ -90,7 +90,7 @@ pub struct Api {
     pub(super) closing: CancellationToken,
     /// `None` if this machine has no identity.
     pub(super) cluster: Option<ClusterHandle>,
-    /// The permanent address of the web page, without a slash at its end.
+    /// The permanent address of the web UI, without a slash at its end.
     pub(super) web_url: Option<String>,
     pub(super) web_listen: Option<SocketAddr>,
     /// The files of units. `None` if the API only serves the records.

@@ -175,9 +175,9 @@ fn v2() -> Vec<Route> {
         GET "/runs" Viewer Filtered => v2::runs::list as list_runs;
         /// when timers elapse next, the earliest first
         GET "/timers" Viewer Filtered => v2::timers::get as list_timers;
-        /// memory and processor time of the units that have processes
+        /// memory and CPU time of the units that have processes
         GET "/usage" Viewer Filtered => v2::usage::get as get_usage;
-        /// processor, memory, disks and pressure of machines and their units
+        /// CPU, memory, disks and pressure of machines and their units
         GET "/load" Viewer Filtered => v2::load::get as get_load;
         /// the machines' own drop-ins that override options of unit files
         GET "/overrides" Viewer Filtered => v2::overrides::get as list_overrides;

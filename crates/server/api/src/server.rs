@@ -82,7 +82,7 @@ impl Api {
         Ok(())
     }
 
-    /// Serves the web page to browsers until the API closes. Returns at once if the page has no permanent
+    /// Serves the web UI to browsers until the API closes. Returns at once if the page has no permanent
     /// address.
     ///
     /// # Errors

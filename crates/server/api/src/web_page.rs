@@ -63,7 +63,7 @@ async fn visit(
     if headers.contains_key(header::ORIGIN) || headers.contains_key(header::ACCEPT_LANGUAGE) {
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
-            "open the web page with \"fleetctl ui\"",
+            "open the web UI with \"fleetctl ui\"",
         ));
     }
     let user = Author::of(Some(&caller)).0.to_string();

@@ -1,4 +1,4 @@
-//! The web page of the cluster, for `fleetctl ui` and for its permanent address.
+//! The web UI of the cluster, for `fleetctl ui` and for its permanent address.
 //!
 //! The page is a client of the HTTP API. It sends its requests as the user who looks at it, so it can
 //! show and change only what that user's `fleetctl` can. `maud` escapes every text.

@@ -16,7 +16,7 @@ Look:
   status NAME      Show whether something works
   list-units       List the units and their machines
   journal NAME     Show the logs
-  ui               Open the web page
+  ui               Open the web UI
 Operate:
   restart UNIT     Restart units, one after the other
   exec UNIT CMD    Run a command in the environment of a unit

@@ -108,7 +108,7 @@ Examples:
   fleetctl journal hello.service
   fleetctl journal shop --since yesterday      all units of an application
   fleetctl journal --follow 'web@*' db         follow several units
-  fleetctl journal -p err -g timeout web@      errors of all instances that mention a timeout
+  fleetctl journal -g timeout web@             lines of all instances that mention a timeout
   fleetctl journal --since 1h -o json web@1    the last hour as JSON
   fleetctl journal -f --domain example.com     requests at all fronts";
 

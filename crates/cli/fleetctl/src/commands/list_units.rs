@@ -41,7 +41,7 @@ pub(crate) struct Options {
     /// Show only the units of this machine (name or ID prefix)
     #[arg(short = 'm', long, value_name = "MACHINE")]
     machine: Option<String>,
-    /// Also show memory and processor time
+    /// Also show memory and CPU time
     #[arg(long)]
     usage: bool,
     /// Comma-separated columns [default in a pipe: unit,machine,active,sub]

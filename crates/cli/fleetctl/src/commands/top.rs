@@ -24,7 +24,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// How many units are listed without `--all`.
 const LISTED: usize = 20;
 
-/// Show the processor, memory, disk and pressure of machines and units
+/// Show the CPU, memory, disk and pressure of machines and units
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
@@ -52,8 +52,8 @@ enum Order {
 }
 
 const HELP: &str = "\
-The figures are those of one second. For a unit, 100% is one processor. PRESSURE is the share of the
-time in which a process has waited for a processor, for memory or for a disk (io). DISK FREE is that
+The figures are those of one second. For a unit, 100% is one CPU. PRESSURE is the share of the
+time in which a process has waited for a CPU, for memory or for a disk (io). DISK FREE is that
 of the fullest file system. \"fleetctl ui\" draws the last four hours.
 
 Examples:

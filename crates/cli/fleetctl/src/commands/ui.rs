@@ -1,4 +1,4 @@
-//! `fleetctl ui`: passes the web page of the cluster on to a browser, at a port on the loopback interface.
+//! `fleetctl ui`: passes the web UI of the cluster on to a browser, at a port on the loopback interface.
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -28,7 +28,7 @@ Examples:
   fleetctl --cluster alice ui web@1            open the view of a unit
   ssh -tL 7480:127.0.0.1:7480 n1 fleetctl ui   run it on a machine, and open the printed link here";
 
-/// Open the web page of the cluster in a browser
+/// Open the web UI of the cluster in a browser
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
@@ -49,7 +49,7 @@ const UNITS: &str = "/units/";
 pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<ExitCode> {
     check_server(&client)
         .await
-        .context("Unable to open the web page")?;
+        .context("Unable to open the web UI")?;
     let listener = listen(options.port).await?;
     let view = match (client.namespace().get(), options.view.strip_prefix(UNITS)) {
         (Some(namespace), Some(unit)) => format!("{UNITS}{}", namespace.qualify(unit)),
@@ -57,7 +57,7 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
         _ => options.view.clone(),
     };
     let proxy = Arc::new(Proxy::new(client, listener.local_addr()?, view));
-    output::eprint("Serving the web page until you press Ctrl-C. This link admits one browser:");
+    output::eprint("Serving the web UI until you press Ctrl-C. This link admits one browser:");
     output::print(&proxy.link(Audience::Anyone));
     if !options.no_browser
         && let Some(browser) = browser()

@@ -123,7 +123,7 @@ impl Client {
         renewal.json(request).slow()
     }
 
-    /// Creates a link with which a browser signs in to the web page as a user.
+    /// Creates a link with which a browser signs in to the web UI as a user.
     pub fn sign_in_link(&self, name: &str, valid_seconds: u64) -> Request<v2::SignInLink> {
         let request = self.post(&(user(name) + "/sign-in")).since(OPERATIONS);
         request.json(&v2::SignInRequest { valid_seconds }).slow()

@@ -1,4 +1,4 @@
-//! The web page: its views, and when they are out of date.
+//! The web UI: its views, and when they are out of date.
 
 use std::time::Duration;
 

@@ -174,7 +174,7 @@ pub struct UserLimit {
     expires: Option<u64>,
 }
 
-/// A secret with which a browser gets access to the cluster's web page.
+/// A secret with which a browser gets access to the cluster's web UI.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SignIn {

@@ -32,7 +32,7 @@ const COMMANDS: [(&str, &str); 9] = [
     ("cluster status", "fleetctl cluster status"),
     ("why", "fleetctl why web10"),
     (
-        "the web page",
+        "the web UI",
         "curl -sSf --unix-socket /run/fleet.sock localhost/fleet/ui/",
     ),
 ];

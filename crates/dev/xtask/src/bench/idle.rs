@@ -20,7 +20,7 @@ pub(crate) struct Options {
     /// Duration of the measurement in seconds
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Measure again with the web page open in this many browsers
+    /// Measure again with the web UI open in this many browsers
     #[arg(long, default_value_t = 3)]
     browsers: usize,
 }
@@ -54,7 +54,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     measure(
         cluster,
         options,
-        &format!(", the web page open in {} browsers", options.browsers),
+        &format!(", the web UI open in {} browsers", options.browsers),
     )
 }
 

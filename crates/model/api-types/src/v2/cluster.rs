@@ -134,7 +134,7 @@ pub struct RenewalRequest {
     pub certificate_in_use: Option<String>,
 }
 
-/// Asks for a link with which a browser signs in to the web page.
+/// Asks for a link with which a browser signs in to the web UI.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -143,7 +143,7 @@ pub struct SignInRequest {
     pub valid_seconds: u64,
 }
 
-/// A link with which one browser can sign in to the web page.
+/// A link with which one browser can sign in to the web UI.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SignInLink {

@@ -79,7 +79,7 @@ pub(crate) async fn get(
     Ok(respond(load, &reach))
 }
 
-/// How long a summary is used again. Each open web page asks for it at every change of the cluster.
+/// How long a summary is used again. Each open web UI asks for it at every change of the cluster.
 fn summary_lifetime(summary: &Load) -> Duration {
     // a summary lists only the units that are at their memory limit
     let has_unit_at_limit = summary.units().next().is_some();

@@ -1,4 +1,4 @@
-//! The permanent address of the web page: plain HTTP, for a proxy that adds TLS.
+//! The permanent address of the web UI: plain HTTP, for a proxy that adds TLS.
 //!
 //! Only the page is served here, never the API. No header of the proxy is trusted: the cookie says who
 //! the user is, and `web_url` which site is this one.
@@ -131,7 +131,7 @@ async fn sign_in(
     let session = session
         .map_err(|_| Entrance::Unavailable)?
         .ok_or(Entrance::InvalidLink)?;
-    tracing::info!(user, "browser signed in to the web page");
+    tracing::info!(user, "browser signed in to the web UI");
     Ok(site.redirect_with_cookie(&session, SESSION_SECONDS))
 }
 

@@ -159,12 +159,12 @@ options! {
     /// 10.0.0.1 or 10.0.0.1:5353; the default port is 53. Queries for other names are refused.
     dns_listen: Vec<SocketAddr> = dns_addresses(""), V1_2, RESTART;
 
-    /// [Permanent address](../guides/web-page.md#give-the-web-ui-a-permanent-address) of the web page
-    /// in a browser, for example `https://fleet.example.com`. Empty to offer the page only through
+    /// [Permanent address](../guides/web-page.md#give-the-web-ui-a-permanent-address) of the web UI
+    /// in a browser, for example `https://fleet.example.com`. Empty to offer it only through
     /// `fleetctl ui`.
     web_url: Option<String> = origin(""), V1_3, RESTART;
 
-    /// Address and port at which the page is served without TLS if `web_url` is set, for the proxy
+    /// Address and port at which the web UI is served without TLS if `web_url` is set, for the proxy
     /// that answers at that address.
     web_listen: Option<SocketAddr> = socket_address("127.0.0.1:7444"), V1_3, RESTART;
 

@@ -82,7 +82,7 @@ impl Daemon {
         }
     }
 
-    /// Serves the web page at `web_listen`. Tries again while that address is in use, or the
+    /// Serves the web UI at `web_listen`. Tries again while that address is in use, or the
     /// machine does not have it yet.
     pub(super) fn serve_web_page(&self, api: Api) {
         let serve = move || api.clone().serve_web_page();

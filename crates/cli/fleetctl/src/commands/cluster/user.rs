@@ -41,7 +41,7 @@ pub(crate) enum UserCommand {
         /// Name of the user
         name: String,
     },
-    /// Print a link with which a user signs in to the web page
+    /// Print a link with which a user signs in to the web UI
     #[command(after_help = SIGN_IN_HELP)]
     SignIn {
         /// Name of the user
@@ -112,7 +112,7 @@ Examples:
   fleetctl --cluster alice.json list-units";
 
 const SIGN_IN_HELP: &str = "\
-The page needs a permanent address: web_url in fleet.conf. The link admits one browser, with the
+The web UI needs a permanent address: web_url in fleet.conf. The link admits one browser, with the
 user's role, for 14 days or until the user is removed. Admins create links for any user, and other
 users for themselves.
 

@@ -23,7 +23,7 @@ use crate::web_page::sign_ins;
 /// Maximum validity of a certificate that expires: 100 years.
 const MAX_VALID_SECONDS: u64 = 36_525 * 24 * 60 * 60;
 
-/// Maximum validity of a link to the web page: a week.
+/// Maximum validity of a link to the web UI: a week.
 const MAX_LINK_SECONDS: u64 = 7 * 24 * 60 * 60;
 
 /// `GET /fleet/v2/cluster/users`
@@ -192,7 +192,7 @@ pub(crate) async fn delete(
     }
 }
 
-/// `POST /fleet/v2/cluster/users/NAME/sign-in` creates a link to the permanent address of the web page.
+/// `POST /fleet/v2/cluster/users/NAME/sign-in` creates a link to the permanent address of the web UI.
 pub(crate) async fn sign_in(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
@@ -219,7 +219,7 @@ pub(crate) async fn sign_in(
     let cluster = api.cluster()?;
     let origin = api.web_url.as_ref().ok_or_else(|| {
         ApiError::conflict(
-            "the web page has no permanent address: set web_url in fleet.conf of every machine, or use \
+            "the web UI has no permanent address: set web_url in fleet.conf of every machine, or use \
              \"fleetctl ui\"",
         )
     })?;

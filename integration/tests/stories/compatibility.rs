@@ -58,7 +58,10 @@ mod long {
     /// With `UPDATE=1`, records the results that are missing or differ.
     #[test]
     fn the_released_programs_give_the_recorded_results() -> Result<()> {
-        let (all, updates) = (Script::read_all(&script::directory())?, std::env::var_os("UPDATE").is_some());
+        let (all, updates) = (
+            Script::read_all(&script::directory())?,
+            std::env::var_os("UPDATE").is_some(),
+        );
         let selected = std::env::var("RELEASE").ok();
         let is_selected = |it: &Version| selected.as_ref().is_none_or(|number| number == it.number);
         ensure!(

@@ -35,7 +35,13 @@ fn shared_uploads_outlive_their_machine() -> Result<()> {
     follow(&cluster, "Share uploads between instances")?;
     // a replica counts as recent while it lacks the last seconds, so wait for the object itself
     for machine in cluster.lab.machines() {
-        let find = ["grep", "-rl", "meow", "/var/lib/fleet-volumes", "--include=xl.meta"];
+        let find = [
+            "grep",
+            "-rl",
+            "meow",
+            "/var/lib/fleet-volumes",
+            "--include=xl.meta",
+        ];
         crate::eventually::wait_for_text(&["uploads/cat"], || machine.read(find))?;
     }
     cluster.wait_for_replicas("s3")?;

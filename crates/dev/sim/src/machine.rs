@@ -207,7 +207,11 @@ impl SimMachine {
         let registry = fleetd.registry.clone();
         self.stop_fleetd(Shutdown::KeepUnits).await;
         self.lease_service = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            let _ = timeout(MAX_ABSENCE, lease::renew_inherited(&registry, &machine, &grants)).await;
+            let _ = timeout(
+                MAX_ABSENCE,
+                lease::renew_inherited(&registry, &machine, &grants),
+            )
+            .await;
         })));
     }
 

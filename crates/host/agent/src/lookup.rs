@@ -174,7 +174,9 @@ impl Asker {
             let rollout = stored
                 .get(&service)
                 .and_then(|stored| stored.rollout.as_ref());
-            Answer::OutOfService(rollout.is_some_and(|rollout| rollout.is_out_of_service && rollout.is_active()))
+            Answer::OutOfService(
+                rollout.is_some_and(|rollout| rollout.is_out_of_service && rollout.is_active()),
+            )
         };
         Ok(services.map(answer).collect())
     }

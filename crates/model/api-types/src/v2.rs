@@ -49,8 +49,8 @@ pub use capabilities::{Capabilities, Unsupported};
 pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
     BackupSummary, CaReplacement, ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse,
-    LeaseBound, Member, RecoverStatus, RenewalRequest, Role, SignInLink, SignInRequest, StoreRole, Token,
-    TokenRequest, User, UserRequest, UserResponse, missed_new_members,
+    LeaseBound, Member, RecoverStatus, RenewalRequest, Role, SignInLink, SignInRequest, StoreRole,
+    Token, TokenRequest, User, UserRequest, UserResponse, missed_new_members,
 };
 pub use content::{
     CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload, describe_missing_copies,

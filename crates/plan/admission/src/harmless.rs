@@ -11,7 +11,9 @@ use crate::{Change, Edit};
 pub fn is_harmless(cluster: &Cluster, change: &Change) -> bool {
     let is_harmless = |edit: &Edit| {
         is_harmless_for_its_unit(cluster, edit)
-            && !edit.unit().is_some_and(|unit| may_affect_others(cluster, unit))
+            && !edit
+                .unit()
+                .is_some_and(|unit| may_affect_others(cluster, unit))
     };
     change.edits.iter().all(is_harmless) && !destroys_dependency(cluster, change)
 }

@@ -23,11 +23,11 @@
 
 mod change;
 mod closed_volumes;
-mod harmless;
 mod data;
 mod dependencies;
 mod disruption;
 mod effects;
+mod harmless;
 mod neighbors;
 mod removals;
 mod replacements;
@@ -41,8 +41,8 @@ use unitfile::{UnitFile, UnitName};
 
 pub use change::{Change, Edit, Source};
 pub use closed_volumes::ClosedVolume;
-pub use harmless::is_harmless;
 use effects::Effects;
+pub use harmless::is_harmless;
 
 const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 15] = [
     data::local_data_left_behind,

@@ -35,12 +35,15 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
     };
     for (name, unit) in &mut state.units {
         let ready_times = awaited(unit, state.basis, now).filter_map(ready_since);
-        let (Some(ready_at), Some(started_at)) = (ready_times.max(), unit.launch.own_start()) else {
+        let (Some(ready_at), Some(started_at)) = (ready_times.max(), unit.launch.own_start())
+        else {
             continue;
         };
         // each time counts once, or a clock that is ahead on the other machine would cause a series
         // of starts
-        let has_counted = unit.dependency_ready_at.is_some_and(|counted| ready_at <= counted);
+        let has_counted = unit
+            .dependency_ready_at
+            .is_some_and(|counted| ready_at <= counted);
         if ready_at >= started_at && !has_counted {
             unit.dependency_ready_at = Some(ready_at);
             unit.start_again(now);

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use model::condition::{Condition, FRONT_SERVICE, SiteCheck, Subject};
-use model::requirements::ANY_AUTO_PORT;
 use model::domain::PORT_NAME;
 use model::endpoints::{Availability, UnitCopy};
 use model::protocol::SITE_CHECKS;
+use model::requirements::ANY_AUTO_PORT;
 use model::{Cluster, Kind, Machine, MachineId, Requirements, glob};
 use unitfile::{UnitName, UnitType};
 

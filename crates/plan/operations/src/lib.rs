@@ -14,12 +14,12 @@
 //! output of the scenarios.
 
 mod deployment;
+mod lockout;
 mod maintenance;
 mod observe;
 mod operation;
 mod planner;
 mod rollout;
-mod lockout;
 
 pub use deployment::{DeploymentPlan, DeploymentPlanner, cancel_deployment, withdrawn_credentials};
 pub use maintenance::MaintenancePlanner;

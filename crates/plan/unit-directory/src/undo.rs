@@ -160,8 +160,7 @@ impl ServiceHistory {
         // In `apply || undo`, the failed apply may have been rolled back already. The undo must
         // then change nothing, or it would also take back the last good version.
         let is_chosen = !request.to.is_empty() || !request.confirmed.is_empty();
-        undo.response.withdrawn =
-            !is_chosen && self.is_withdrawn(name, undo.response.present.time);
+        undo.response.withdrawn = !is_chosen && self.is_withdrawn(name, undo.response.present.time);
         if !request.confirmed.is_empty() && request.confirmed != undo.response.previous.hash {
             return Err(UndoError::NotConfirmed(name.clone()));
         }
@@ -187,7 +186,9 @@ impl ServiceHistory {
         let missing = |version: String| Err(UndoError::NoSuchVersion(name.clone(), version));
         let deployment = match &self.requested {
             RequestedDeployment::None => return missing(to.to_owned()),
-            RequestedDeployment::Unavailable(reason) => return Err(UndoError::NoDeployment(reason.clone())),
+            RequestedDeployment::Unavailable(reason) => {
+                return Err(UndoError::NoDeployment(reason.clone()));
+            }
             RequestedDeployment::Found(deployment) => deployment,
         };
         let unit = deployment

@@ -10,8 +10,8 @@ mod member_reports;
 pub(crate) mod restart_compat;
 pub(crate) mod shared_answers;
 
-use std::net::SocketAddr;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -27,7 +27,13 @@ fn each_difference_from_the_previous_release_has_a_reason() -> Result<()> {
     let scripts = Script::read_all(&script::directory().join("behavior"))?;
     let scripts = Vec::from_iter(&scripts);
     let (earlier, present) = thread::scope(|scope| {
-        let earlier = || play("behavior-old", Fleet::released(Version::PREVIOUS)?, &scripts);
+        let earlier = || {
+            play(
+                "behavior-old",
+                Fleet::released(Version::PREVIOUS)?,
+                &scripts,
+            )
+        };
         let earlier = scope.spawn(earlier);
         let present = Fleet::built().and_then(|fleet| play("behavior-new", fleet, &scripts));
         (earlier.join(), present)

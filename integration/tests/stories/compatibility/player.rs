@@ -35,7 +35,11 @@ pub(super) fn boot(lab: Lab, fleet: Fleet) -> Result<Cluster> {
 }
 
 /// As [`play_all`], on a cluster from [`boot`]. `name` is for the log.
-pub(super) fn play_on(cluster: &Cluster, name: &str, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
+pub(super) fn play_on(
+    cluster: &Cluster,
+    name: &str,
+    scripts: &[&Script],
+) -> Result<Vec<Vec<Outcome>>> {
     let mut machines: Vec<&Machine> = cluster.lab.machines().iter().collect();
     machines.sort_by_key(|machine| machine.id());
     let play = |script: &&Script| {

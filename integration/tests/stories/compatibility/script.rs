@@ -94,7 +94,12 @@ impl Script {
 
     /// Describes each result that differs from that of a release without a `differs` line, and each
     /// such line without a difference.
-    pub(super) fn problems(&self, present: &[Outcome], earlier: &[Outcome], release: &str) -> Vec<String> {
+    pub(super) fn problems(
+        &self,
+        present: &[Outcome],
+        earlier: &[Outcome],
+        release: &str,
+    ) -> Vec<String> {
         let results = self.compared_steps().zip(present).zip(earlier);
         let problems = results.filter_map(|((step, present), earlier)| {
             let (place, command) = (&step.place, &step.text);

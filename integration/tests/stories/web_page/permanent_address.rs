@@ -31,7 +31,12 @@ fn link(cluster: &Cluster, arguments: &str) -> Result<String> {
 fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
     const URL: &str = "https://fleet.example.com";
     let fleet = Fleet::built()?.conf(format!("web_url={URL}"));
-    let cluster = Cluster::boot(Lab::unique("page-front")?, 2, Backing::EmbeddedStore, &fleet)?;
+    let cluster = Cluster::boot(
+        Lab::unique("page-front")?,
+        2,
+        Backing::EmbeddedStore,
+        &fleet,
+    )?;
     front::enable(&cluster)?;
     let wrong = cluster.try_fleetctl("cluster front set other.example.com --web-ui")?;
     ensure_failed_with(&wrong, "set web_url=https://other.example.com")?;
@@ -48,8 +53,13 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
         cluster.fleetctl("--cluster ./alice.json cluster user sign-in alice")
     })?;
     let (lab, m1, m2) = (&cluster.lab, cluster.machine("m1")?, cluster.machine("m2")?);
-    wait_for("the certificate", TIMEOUT, || front::get(lab, m1, link.trim()))?;
-    ensure!(front::get(lab, m1, URL).is_err(), "a stranger gets the overview");
+    wait_for("the certificate", TIMEOUT, || {
+        front::get(lab, m1, link.trim())
+    })?;
+    ensure!(
+        front::get(lab, m1, URL).is_err(),
+        "a stranger gets the overview"
+    );
     let sign_in = format!("-X POST -H Origin:{URL} -c cookies {}", link.trim());
     front::get(lab, m1, &sign_in)?;
     let overview = || front::get(lab, m2, &format!("-b cookies {URL}"));

@@ -45,7 +45,11 @@ pub(crate) async fn after_deployments(
         WaitFor::AnyChange
     };
     for deployment in in_progress(client).await {
-        let _ = timeout(limit(blocking), after_units(client, &deployment, units, wait_for)).await;
+        let _ = timeout(
+            limit(blocking),
+            after_units(client, &deployment, units, wait_for),
+        )
+        .await;
     }
 }
 

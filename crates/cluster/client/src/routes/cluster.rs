@@ -118,7 +118,11 @@ impl Client {
     }
 
     /// Gives a user a new certificate. The one in use stays valid.
-    pub fn renew_user(&self, name: &str, request: &v2::RenewalRequest) -> Request<v2::UserResponse> {
+    pub fn renew_user(
+        &self,
+        name: &str,
+        request: &v2::RenewalRequest,
+    ) -> Request<v2::UserResponse> {
         let renewal = self.post(&(user(name) + "/renewal")).since(USER_RENEWAL);
         renewal.json(request).slow()
     }

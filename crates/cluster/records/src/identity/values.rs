@@ -238,7 +238,8 @@ impl UserRecord {
 
     /// Whether the user has a certificate with this fingerprint.
     pub fn has_certificate(&self, fingerprint: &str) -> bool {
-        self.latest_fingerprint() == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
+        self.latest_fingerprint() == fingerprint
+            || self.previous_fingerprint.as_deref() == Some(fingerprint)
     }
 }
 

@@ -219,8 +219,12 @@ mod tests {
     #[test]
     fn the_nightly_workflow_has_a_job_for_each_part() {
         let workflow = include_str!("../../../../../.github/workflows/nightly.yml");
-        let lines = workflow.lines().skip_while(|line| line.trim() != "part:" || !line.starts_with("    "));
-        let jobs = lines.skip(1).map_while(|line| line.trim().strip_prefix("- "));
+        let lines = workflow
+            .lines()
+            .skip_while(|line| line.trim() != "part:" || !line.starts_with("    "));
+        let jobs = lines
+            .skip(1)
+            .map_while(|line| line.trim().strip_prefix("- "));
         let parts = Part::value_variants().iter().map(Part::to_string);
         assert_eq!(Vec::from_iter(jobs), Vec::from_iter(parts));
     }

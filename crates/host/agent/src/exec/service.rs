@@ -68,7 +68,9 @@ impl Service<'_> {
         let command = command_line(words(self.start).iter().map(String::as_str));
         let mut confined = Options::default();
         confined.service.extend(self.stream_options());
-        confined.service.push(format!("ExecStart=-{shell} {command}"));
+        confined
+            .service
+            .push(format!("ExecStart=-{shell} {command}"));
         Texts {
             task: self.text(origin, &self.task_options("")),
             confined: Some(self.text(origin, &confined)),
@@ -110,7 +112,9 @@ impl Service<'_> {
         let needed = Vec::from_iter(dependencies.filter(is_volume_or_network)).join(" ");
         options.unit = vec![format!("Wants={needed}"), format!("After={needed}")];
         for line in generated("Service", "ExecStartPre") {
-            options.service.push(format!("ExecStartPre={}", silenced(&line)));
+            options
+                .service
+                .push(format!("ExecStartPre={}", silenced(&line)));
         }
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
         let remove_secrets =
@@ -118,9 +122,13 @@ impl Service<'_> {
         // remove the container twice: after systemd has killed conmon, the first attempt only
         // notices that conmon is gone
         for line in [remove.clone(), remove].into_iter().chain(remove_secrets) {
-            options.service.push(format!("ExecStopPost={}", silenced(&line)));
+            options
+                .service
+                .push(format!("ExecStopPost={}", silenced(&line)));
         }
-        options.service.extend(["Delegate=yes", "KillMode=mixed"].map(str::to_owned));
+        options
+            .service
+            .extend(["Delegate=yes", "KillMode=mixed"].map(str::to_owned));
         Texts {
             task: self.text(origin, &options),
             confined: None,
@@ -156,7 +164,9 @@ impl Service<'_> {
             options.service.extend(self.stream_options());
         }
         options.service.push("StandardError=journal".to_owned());
-        options.service.push(format!("ExecStart=-{runner} {wrapper}"));
+        options
+            .service
+            .push(format!("ExecStart=-{runner} {wrapper}"));
         options
     }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use model::deployment::{DeployedUnit, GroupState};
 
 use super::run::Run;
-use crate::observe::Verdict;
 use crate::lockout::is_locked_out;
+use crate::observe::Verdict;
 
 /// Time for a service without a health check to open its port.
 const START_TIME: Duration = Duration::from_secs(1);

@@ -35,7 +35,11 @@ impl Step<'_> {
     /// Adds the stand-in to `needed`, which starts or keeps it. If it fails, so does the rollout.
     ///
     /// Before `web@1` stops for v2, a stand-in starts with v2. It stays until `web@1` is healthy again.
-    pub(super) fn advance_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> Cover {
+    pub(super) fn advance_cover(
+        &mut self,
+        observer: &mut Observer<'_>,
+        needed: &mut StandIns,
+    ) -> Cover {
         let by_doubles = self.advance_doubles(observer, needed);
         if by_doubles != Cover::NotNeeded {
             return by_doubles;

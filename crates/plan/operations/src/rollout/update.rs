@@ -22,11 +22,11 @@ use super::placement::placement_failure;
 use super::step::{MAX_CHANGES, Step};
 use super::ties::Slot;
 use super::turn::{admit, readiness};
+use crate::lockout::is_locked_out;
 use crate::observe::condition::{
     has_machine, is_activated, is_launched, is_loaded, is_pending, machine_of, state_of,
 };
 use crate::observe::{Observer, Verdict, failure};
-use crate::lockout::is_locked_out;
 
 impl Step<'_> {
     /// Finds out what has changed since the previous step. A target that has failed ends the update.

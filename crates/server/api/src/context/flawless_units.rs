@@ -119,13 +119,19 @@ mod tests {
             names
         };
         let [db, web, bad] = ["db.service", "web@.service", "bad.service"].map(|path| (path, "1"));
-        let (all, good) = ("bad.service db.service web@1.service", "db.service web@1.service");
+        let (all, good) = (
+            "bad.service db.service web@1.service",
+            "db.service web@1.service",
+        );
         assert_eq!(check(&[db, web, bad], all), all);
         assert_eq!(check(&[db, web, bad], all), "bad.service");
         assert_eq!(check(&[db, web], good), "");
         assert_eq!(check(&[db, web], "web@2.service"), "web@2.service");
         assert_eq!(check(&[db, ("web@.service", "2")], good), "web@1.service");
-        assert_eq!(check(&[db, web, ("db.service.d/a.conf", "1")], good), "db.service");
+        assert_eq!(
+            check(&[db, web, ("db.service.d/a.conf", "1")], good),
+            "db.service"
+        );
     }
 
     #[test]

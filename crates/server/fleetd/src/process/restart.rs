@@ -128,10 +128,13 @@ impl Process {
             uptime: Arc::new(os::time::boot_time),
         };
         let names = directories.names.clone();
-        let routes = names.filter(|_| !LeaseService::is_requested()).map(|names| {
-            let (identity, receipts) = (self.paths.identity.clone(), directories.receipts.clone());
-            RouteKeeper::new(machine.clone(), names, identity, receipts)
-        });
+        let routes = names
+            .filter(|_| !LeaseService::is_requested())
+            .map(|names| {
+                let (identity, receipts) =
+                    (self.paths.identity.clone(), directories.receipts.clone());
+                RouteKeeper::new(machine.clone(), names, identity, receipts)
+            });
         let keep_routes = async move {
             if let Some(routes) = routes {
                 routes.run().await;
@@ -140,7 +143,10 @@ impl Process {
         let (registry, machine) = (registry.clone(), machine.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             if machine.rejoined {
-                let keep_lease = timeout(MAX_ABSENCE, lease::renew_inherited(&registry, &machine, &grants));
+                let keep_lease = timeout(
+                    MAX_ABSENCE,
+                    lease::renew_inherited(&registry, &machine, &grants),
+                );
                 let _ = tokio::join!(keep_lease, keep_routes);
             }
         }))

@@ -255,16 +255,21 @@ async fn removed_machine_and_user_lose_access_at_once() {
 #[tokio::test]
 async fn a_renewal_keeps_the_rights_and_the_certificate_in_use() {
     let member = TestMember::init().await;
-    let first = member.add_limited_user("ci", Role::Operator, &["staging"]).await;
+    let first = member
+        .add_limited_user("ci", Role::Operator, &["staging"])
+        .await;
     let line = "POST /fleet/v2/cluster/users/ci/renewal";
-    let request = |key_pair: &KeyPair, valid_seconds, in_use: Option<&Credentials>| RenewalRequest {
-        certificate_request: key_pair.certificate_request.clone(),
-        valid_seconds,
-        certificate_in_use: in_use.map(|it| it.certificate.clone()),
-    };
+    let request =
+        |key_pair: &KeyPair, valid_seconds, in_use: Option<&Credentials>| RenewalRequest {
+            certificate_request: key_pair.certificate_request.clone(),
+            valid_seconds,
+            certificate_in_use: in_use.map(|it| it.certificate.clone()),
+        };
     let renew = async |in_use: Option<&Credentials>| {
         let key_pair = KeyPair::generate().unwrap();
-        let response = member.local(line, &request(&key_pair, Some(3600), in_use)).await;
+        let response = member
+            .local(line, &request(&key_pair, Some(3600), in_use))
+            .await;
         let certificate = decode::<UserResponse>(&response).certificate;
         let fingerprint = Fingerprint::of_pem(&certificate).unwrap().to_string();
         member
@@ -278,7 +283,14 @@ async fn a_renewal_keeps_the_rights_and_the_certificate_in_use() {
     // the answer to the first renewal does not arrive
     let lost = renew(Some(&first)).await;
     let second = renew(Some(&first)).await;
-    assert_eq!([status(&first).await, status(&lost).await, status(&second).await], [200, 401, 200]);
+    assert_eq!(
+        [
+            status(&first).await,
+            status(&lost).await,
+            status(&second).await
+        ],
+        [200, 401, 200]
+    );
     // a revoked certificate does not return by being named
     let third = renew(Some(&lost)).await;
     assert_eq!([status(&first).await, status(&lost).await], [401, 401]);

@@ -101,7 +101,7 @@ impl From<RoleName> for Role {
 const ADD_HELP: &str = "\
 The file contains the user's private key. fleetctl uses it with --cluster FILE, or without an option
 if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file.
-"fleetctl cluster user renew" replaces a certificate that expires.
+\"fleetctl cluster user renew\" replaces a certificate that expires.
 
 Units run as root, so an operator can take over the cluster: roles and --namespaces prevent
 mistakes, not attacks.

@@ -106,7 +106,10 @@ impl Harm {
                 ("restarts", own.restarts, plain.restarts),
             ];
             let is_counted = visits == Visits::Counted || plain.failed == 0;
-            if Service::SITES.contains(&service) && is_counted && own.failed > plain.failed + allowance {
+            if Service::SITES.contains(&service)
+                && is_counted
+                && own.failed > plain.failed + allowance
+            {
                 figures.push(("failed requests", own.failed, plain.failed));
             }
             // a restart ends the connections on the plain server too
@@ -209,7 +212,11 @@ mod tests {
         plain.of(Service::Site).restarts = 3;
         cluster.of(Service::Site).restarts = 1;
         cluster.of(Service::Site).extra_copies = 1;
-        assert!(cluster.beyond(&plain, Kind::Release, Visits::Counted).is_empty());
+        assert!(
+            cluster
+                .beyond(&plain, Kind::Release, Visits::Counted)
+                .is_empty()
+        );
         cluster.of(Service::Redis).restarts = 1;
         assert_eq!(
             cluster.beyond(&plain, Kind::Release, Visits::Counted),
@@ -221,8 +228,15 @@ mod tests {
     fn connections_may_end_only_if_the_plain_server_restarts_their_service() {
         let (mut cluster, mut plain) = (Harm::default(), Harm::default());
         cluster.of(Service::Redis).resets = 2;
-        assert_eq!(cluster.beyond(&plain, Kind::Release, Visits::Counted).len(), 1);
+        assert_eq!(
+            cluster.beyond(&plain, Kind::Release, Visits::Counted).len(),
+            1
+        );
         plain.of(Service::Redis).restarts = 1;
-        assert!(cluster.beyond(&plain, Kind::Release, Visits::Counted).is_empty());
+        assert!(
+            cluster
+                .beyond(&plain, Kind::Release, Visits::Counted)
+                .is_empty()
+        );
     }
 }

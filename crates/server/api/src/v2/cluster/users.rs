@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use admission::Change;
-use api_types::v2::{RenewalRequest, Role, SignInLink, SignInRequest, User, UserRequest, UserResponse};
+use api_types::v2::{
+    RenewalRequest, Role, SignInLink, SignInRequest, User, UserRequest, UserResponse,
+};
 use api_types::warning::lost_login;
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -94,7 +96,10 @@ pub(crate) async fn renew(
             "the user expires; say for how long to renew, as with --expires 90d",
         ));
     }
-    let in_use = request.certificate_in_use.as_deref().map(Fingerprint::of_pem);
+    let in_use = request
+        .certificate_in_use
+        .as_deref()
+        .map(Fingerprint::of_pem);
     let in_use = in_use.transpose().map_err(ApiError::bad_request)?;
     let kept = in_use
         .map(|fingerprint| fingerprint.to_string())

@@ -47,7 +47,10 @@ fn directive(web_ui: Option<&WebUi>, host: &str) -> Result<String> {
         ip.is_loopback(),
         "The front reaches the web UI only on loopback: remove web_listen={listen} from fleet.conf"
     );
-    Ok(format!("reverse_proxy {}", SocketAddr::new(ip, listen.port())))
+    Ok(format!(
+        "reverse_proxy {}",
+        SocketAddr::new(ip, listen.port())
+    ))
 }
 
 #[cfg(test)]
@@ -58,7 +61,11 @@ mod tests {
     #[test]
     fn the_web_ui_must_be_at_the_host_name_and_on_loopback() {
         for (url, listen, expected) in [
-            ("https://ui.example.com", "127.0.0.1:7444", Some("127.0.0.1:7444")),
+            (
+                "https://ui.example.com",
+                "127.0.0.1:7444",
+                Some("127.0.0.1:7444"),
+            ),
             ("https://ui.example.com:8443", "[::]:81", Some("[::1]:81")),
             ("https://ui.example.com", "10.0.0.1:7444", None),
             ("https://ui.example.com.au", "127.0.0.1:7444", None),

@@ -90,7 +90,7 @@ async fn an_entry_that_panics_is_skipped_at_the_next_start() {
         ..Default::default()
     };
     let mut state = State::default();
-    state.restore(Change::RecordAdded(Record { kv, sub: 0 }));
+    state.restore(Change::RecordAdded(Record { kv, sub: 0 }.into()));
     let commands = ["a", "defect", "b", "defect", "c"].map(put);
     let log = append(MemoryLog::with_state(state), commands);
     let store = Store::on(&log).await.unwrap();

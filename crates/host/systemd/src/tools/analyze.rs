@@ -80,7 +80,7 @@ impl Tools {
         // split the runs between two services: a client is waiting, and systemd-analyze uses only
         // one processor
         let halves = runs.chunks(runs.len().div_ceil(2).max(1));
-        let outputs = try_join_all(halves.map(|half| Self::verify_in_service(half))).await?;
+        let outputs = try_join_all(halves.map(Self::verify_in_service)).await?;
         Ok(outputs.concat().replace(&prefix, ""))
     }
 

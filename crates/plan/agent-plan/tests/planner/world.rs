@@ -263,7 +263,7 @@ impl World {
             Question::Desired => Answer::Desired(model::DesiredState::Launched),
             Question::ForeignServer(_) => Answer::ForeignServer(false),
             Question::Listing => Answer::Listed(false),
-            Question::Urgency => Answer::Urgent(false),
+            Question::OutOfService => Answer::OutOfService(false),
             Question::ReadySince => Answer::ReadySince(None),
             Question::Peers => Answer::Peers(model::health_peers::Peers::default()),
         });

@@ -40,7 +40,7 @@ pub enum Denied {
     /// The client's certificate has expired.
     #[error(
         "the certificate expired {} ago: an admin of the cluster creates a new one with \"fleetctl \
-         cluster user add\"",
+         cluster user renew\"",
         format_time_span(*.seconds_ago)
     )]
     Expired {

@@ -60,7 +60,7 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
         front::get(lab, m1, URL).is_err(),
         "a stranger gets the overview"
     );
-    let sign_in = format!("-X POST -H Origin:{URL} -c cookies {}", link.trim());
+    let sign_in = format!("-d enter -H Origin:{URL} -c cookies {}", link.trim());
     front::get(lab, m1, &sign_in)?;
     let overview = || front::get(lab, m2, &format!("-b cookies {URL}"));
     wait_for_text(&["alice"], overview).map(drop)

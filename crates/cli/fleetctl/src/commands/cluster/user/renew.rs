@@ -27,8 +27,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-The user keeps the role, the namespaces and the sessions in the web UI. The previous file works until
-it expires, or until the next renewal. If a file has leaked, remove the user instead.
+The user keeps the role, the namespaces and the sessions in the web UI. The previous file works
+until it expires, or until the next renewal. If a file has leaked, remove the user instead.
 
 Example:
   fleetctl cluster user renew alice --expires 90d";

@@ -2,22 +2,23 @@
 
 import http.server
 import os
-import time
+from pathlib import Path
 
+CRASHED = Path("/mnt/shared/crashed")
 SHOWN_HEADERS = ("Host", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "Cookie")
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
-    """/slow/N takes N tenths of a second, and /status/N answers with that status."""
+    """The first request for /crash ends its instance, and /status/N answers with that status."""
 
     protocol_version = "HTTP/1.1"
 
     def answer(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         _, verb, argument = (self.path.split("/") + ["", ""])[:3]
-        if verb == "slow":
-            with open(f"/run/site-{argument}", "w", encoding="ascii"):
-                time.sleep(int(argument) / 10)
+        if verb == "crash" and not CRASHED.exists():
+            CRASHED.touch()
+            os._exit(1)
         lines = [f"release {os.environ['RELEASE']}", f"{self.command} {self.path} {len(body)}"]
         lines += [f"{name}: {self.headers[name]}" for name in SHOWN_HEADERS if name in self.headers]
         text = "".join(f"{line}\n" for line in lines).encode()

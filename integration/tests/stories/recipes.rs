@@ -36,11 +36,10 @@ fn shared_uploads_outlive_their_machine() -> Result<()> {
     // a replica counts as recent while it lacks the last seconds, so wait for the object itself
     for machine in cluster.lab.machines() {
         let find = [
-            "grep",
-            "-rl",
-            "meow",
+            "find",
             "/var/lib/fleet-volumes",
-            "--include=xl.meta",
+            "-path",
+            "*/uploads/cat/xl.meta",
         ];
         crate::eventually::wait_for_text(&["uploads/cat"], || machine.read(find))?;
     }

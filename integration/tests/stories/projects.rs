@@ -2,7 +2,20 @@
 
 mod long;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+
+/// The functions of `builds.sh`, in order.
+const STEPS: [&str; 9] = [
+    "convert",
+    "build",
+    "build_again",
+    "interrupt",
+    "release",
+    "leak_secret",
+    "fail_worker",
+    "uploads",
+    "users",
+];
 
 #[test]
 fn a_machine_builds_for_a_computer_without_an_engine() -> Result<()> {
@@ -14,7 +27,11 @@ fn a_machine_builds_for_a_computer_without_an_engine() -> Result<()> {
             machine.read(["sh", "-ec", base])?;
         }
         let script = include_str!("projects/builds.sh");
-        cluster.machine("m1")?.read(["bash", "-exc", script])?;
+        // A command's time limit is meant for a hang. On a busy host, all steps together exceed it.
+        for step in STEPS {
+            let line = ["bash", "-exc", script, "builds.sh", step];
+            cluster.machine("m1")?.read(line).context(step)?;
+        }
         Ok(())
     })
 }

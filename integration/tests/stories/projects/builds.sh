@@ -1,7 +1,17 @@
 # shellcheck shell=bash
-mkdir -p /root/shop/assets /root/no-engine
+# The argument names a step. Each step continues the one before.
+export TOKEN=a-secret-of-the-build
+apply() { PATH=/root/no-engine fleetctl "$@" deploy/shop >../said 2>&1; }
+fails() { if "$@"; then cat ../said; return 1; fi; }
+has() { test "$(fleetctl exec "$1" cat "$2")" = "$3"; }
+trap 'cat ../said >&2' EXIT
+mkdir -p /root/shop
 cd /root/shop || exit
-cat >Dockerfile <<'END'
+
+convert() {
+    mkdir assets ../no-engine
+    ln -s "$(command -v fleetctl)" /root/no-engine/
+    cat >Dockerfile <<'END'
 FROM localhost/base
 WORKDIR /app
 ARG GREETING
@@ -10,101 +20,112 @@ COPY . .
 RUN --mount=type=secret,id=TOKEN sh ./build.sh
 EXPOSE 8080
 END
-printf 'web: httpd -f -p 8080\nworker: sh work.sh\n' >Procfile
-echo 'exec sleep 1d' >work.sh
-echo true >build.sh
-echo one | tee index.html >assets/app-1111.js
-fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN --assets assets
-sed -i 's/UpdateSettleSec=3/UpdateSettleSec=1/; s/Instances=2/Instances=1/' deploy/shop/*.container
-
-export TOKEN=a-secret-of-the-build
-ln -s "$(command -v fleetctl)" /root/no-engine/
-apply() { PATH=/root/no-engine fleetctl "$@" deploy/shop >../said 2>&1; }
-fails() { if "$@"; then cat ../said; return 1; fi; }
-has() { test "$(fleetctl exec "$1" cat "$2")" = "$3"; }
-trap 'cat ../said >&2' EXIT
+    printf 'web: httpd -f -p 8080\nworker: sh work.sh\n' >Procfile
+    echo 'exec sleep 1d' >work.sh
+    echo true >build.sh
+    echo one | tee index.html >assets/app-1111.js
+    fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN --assets assets
+    sed -i 's/UpdateSettleSec=3/UpdateSettleSec=1/; s/Instances=2/Instances=1/' deploy/shop/*.container
+}
 
 # The build gets its argument and its secret, and shows its output without the secret.
-apply apply
-grep 'Building on m' ../said
-grep -F '***' ../said
-fails grep -F $TOKEN ../said
-has web /greeting hello
+build() {
+    apply apply
+    grep 'Building on m' ../said
+    grep -F '***' ../said
+    fails grep -F $TOKEN ../said
+    has web /greeting hello
+}
 
 # The same project gives the same image.
-apply apply --dry-run
-grep 'Using cache' ../said
+build_again() {
+    apply apply --dry-run
+    grep 'Using cache' ../said
+}
 
 # An interrupted build ends with all its processes. A global unit looks for them on each machine.
-printf '[Service]\nExecStart=/bin/sleep 1d\n[X-Fleet]\nGlobal=yes\n' >../everywhere.service
-fleetctl start --block-attempts 30 ../everywhere.service
-steps() { for machine in m1 m2; do fleetctl exec --machine $machine everywhere pgrep -xf 'sleep 4321' || true; done; }
-echo 'sleep 4321' >build.sh
-PATH=/root/no-engine fleetctl apply deploy/shop >../said 2>&1 &
-until [ -n "$(steps 2>/dev/null)" ]; do kill -0 $!; sleep 0.2; done
-kill $!
-while [ -n "$(steps)" ]; do sleep 0.2; done
+interrupt() {
+    printf '[Service]\nExecStart=/bin/sleep 1d\n[X-Fleet]\nGlobal=yes\n' >../everywhere.service
+    fleetctl start --block-attempts 30 ../everywhere.service
+    steps() { for machine in m1 m2; do fleetctl exec --machine $machine everywhere pgrep -xf 'sleep 4321' || true; done; }
+    echo 'sleep 4321' >build.sh
+    PATH=/root/no-engine fleetctl apply deploy/shop >../said 2>&1 &
+    until [ -n "$(steps 2>/dev/null)" ]; do kill -0 $!; sleep 0.2; done
+    kill $!
+    while [ -n "$(steps)" ]; do sleep 0.2; done
+}
 
 # A release keeps the assets of the one before, and ends no command in a separate container.
-mkfifo ../input
-fleetctl exec --separate web sh -c 'echo begun; cat' <../input >../task &
-exec 3>../input
-until grep begun ../task; do kill -0 $!; sleep 0.2; done
-echo true >build.sh
-rm assets/*
-echo two | tee index.html >assets/app-2222.js
-apply apply
-has web assets/app-1111.js one
-has web assets/app-2222.js two
-exec 3>&-
-wait $!
-apply apply --dry-run
+release() {
+    mkfifo ../input
+    fleetctl exec --separate web sh -c 'echo begun; cat' <../input >../task &
+    exec 3>../input
+    until grep begun ../task; do kill -0 $!; sleep 0.2; done
+    echo true >build.sh
+    rm assets/*
+    echo two | tee index.html >assets/app-2222.js
+    apply apply
+    has web assets/app-1111.js one
+    has web assets/app-2222.js two
+    exec 3>&-
+    wait $!
+    apply apply --dry-run
+}
 
 # A secret that a step has saved goes nowhere.
-echo 'cp /run/secrets/TOKEN saved' >build.sh
-fails apply apply
-grep 'has left the secret TOKEN in the image' ../said
-TOKEN=the-next-secret fails apply apply
-grep 'has left the secret TOKEN in the image' ../said
-echo true >build.sh
+leak_secret() {
+    echo 'cp /run/secrets/TOKEN saved' >build.sh
+    fails apply apply
+    grep 'has left the secret TOKEN in the image' ../said
+    TOKEN=the-next-secret fails apply apply
+    grep 'has left the secret TOKEN in the image' ../said
+    echo true >build.sh
+}
 
 # If the worker fails with the new code, web returns to the old code too. The edits survive convert.
-echo three >index.html
-echo 'exit 1' >work.sh
-echo 'release: true' >>Procfile
-fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN
-grep -x Instances=1 deploy/shop/shop-web@.container
-grep -x After=shop-release.service deploy/shop/shop-web@.container
-fails apply apply
-has web index.html two
+fail_worker() {
+    echo three >index.html
+    echo 'exit 1' >work.sh
+    echo 'release: true' >>Procfile
+    fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN
+    grep -x Instances=1 deploy/shop/shop-web@.container
+    grep -x After=shop-release.service deploy/shop/shop-web@.container
+    fails apply apply
+    has web index.html two
+}
 
 # A second directory of uploads joins the first, which keeps its files and does not show the second's.
-mkdir ../album
-cd ../album || exit
-printf 'FROM localhost/base\nWORKDIR /app\nUSER 1000\nCMD ["httpd", "-f", "-p", "5000"]\n' >Dockerfile
-for runtime in '' --no-dockerfile; do
-    [ -z "$runtime" ] || echo 'web: busybox httpd -f -p $PORT' >Procfile
-    name=album${runtime:+-files}
-    fleetctl convert . "deploy/$name" $runtime --uploads avatars
-    fleetctl apply "deploy/$name"
-    fleetctl exec "$name-web" sh -c 'echo face >avatars/a'
-    fleetctl convert . "deploy/$name" $runtime --uploads invoices
-    fleetctl apply "deploy/$name"
-    fleetctl exec "$name-web" sh -c 'echo bill >invoices/b'
-    fleetctl restart "$name-web@1"
-    has "$name-web" avatars/a face
-    has "$name-web" invoices/b bill
-    fails fleetctl exec "$name-web" cat avatars/.further-uploads/invoices/b
-    echo "/deploy" | tee -a .dockerignore >>.fleetignore
-done
-cd ../shop || exit
+uploads() {
+    mkdir ../album
+    cd ../album || exit
+    printf 'FROM localhost/base\nWORKDIR /app\nUSER 1000\nCMD ["httpd", "-f", "-p", "5000"]\n' >Dockerfile
+    for runtime in '' --no-dockerfile; do
+        [ -z "$runtime" ] || echo "web: busybox httpd -f -p \$PORT" >Procfile
+        name=album${runtime:+-files}
+        fleetctl convert . "deploy/$name" $runtime --uploads avatars
+        fleetctl apply "deploy/$name"
+        fleetctl exec "$name-web" sh -c 'echo face >avatars/a'
+        fleetctl convert . "deploy/$name" $runtime --uploads invoices
+        fleetctl apply "deploy/$name"
+        fleetctl exec "$name-web" sh -c 'echo bill >invoices/b'
+        fleetctl restart "$name-web@1"
+        has "$name-web" avatars/a face
+        has "$name-web" invoices/b bill
+        fails fleetctl exec "$name-web" cat avatars/.further-uploads/invoices/b
+        echo "/deploy" | tee -a .dockerignore >>.fleetignore
+    done
+}
 
 # A viewer builds nothing, and a limited user only in the namespace.
-echo 'exec sleep 1d' >work.sh
-(cd .. && fleetctl cluster user add guest --role viewer && fleetctl cluster user add ci --role operator --namespaces staging)
-fails apply --cluster ../guest.json apply
-fails grep 'Building on' ../said
-fails apply --cluster ../ci.json apply
-fails grep 'Building on' ../said
-apply --cluster ../ci.json --namespace staging apply --dry-run || grep 'to add' ../said
-grep -F '***' ../said
+users() {
+    echo 'exec sleep 1d' >work.sh
+    (cd .. && fleetctl cluster user add guest --role viewer && fleetctl cluster user add ci --role operator --namespaces staging)
+    fails apply --cluster ../guest.json apply
+    fails grep 'Building on' ../said
+    fails apply --cluster ../ci.json apply
+    fails grep 'Building on' ../said
+    apply --cluster ../ci.json --namespace staging apply --dry-run || grep 'to add' ../said
+    grep -F '***' ../said
+}
+
+"$1"

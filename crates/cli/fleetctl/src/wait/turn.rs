@@ -8,7 +8,7 @@
 //! | reads units that do not exist, in a script | until it has started them | [`READ_LIMIT`] |
 //! | sets a credential | until it has ended | `--block-attempts` |
 //!
-//! Each wait also ends when the deployment [stalls](STALL_TIME).
+//! A wait also ends when the deployment [stalls](STALL_TIME), except while it has yet to create the unit.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr};

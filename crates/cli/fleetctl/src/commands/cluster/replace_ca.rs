@@ -6,17 +6,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use api_types::v2::{ClusterStatus, FrontStatus, RenewedUser, ReplaceCaRequest, User};
 use clap::Args;
 use client::{Client, ClientError};
-use identity::{KeyPair, UserFile};
+use identity::KeyPair;
 use model::ca_replacement::Phase;
-use nix::unistd::{AccessFlags, access};
 use terminal::{confirm, format, output};
 use tokio::time::{Instant, sleep};
 
-use super::user::add_command;
+use super::user::{add_command, file};
 use crate::args::GlobalOptions;
 use crate::connect::{connect, new_client};
 use crate::server_selection::Servers;
@@ -53,7 +52,10 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     let (client, user_file) = (connection.client, Servers::select(global)?.user_file);
     // resolve symbolic links, so that the final rename replaces the file and not a link to it
     let user_file = user_file.map(std::fs::canonicalize).transpose()?;
-    user_file.as_deref().map(check_writable).transpose()?;
+    user_file
+        .as_deref()
+        .map(file::check_replaceable)
+        .transpose()?;
     let status = client.cluster_status().await;
     let status = status.context("Unable to get the state of the cluster")?;
     let replacement = status.ca_replacement.as_ref();
@@ -95,17 +97,6 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     Ok(())
 }
 
-fn check_writable(user_file: &Path) -> anyhow::Result<()> {
-    let directory = user_file.parent().unwrap_or(user_file);
-    ensure!(
-        access(directory, AccessFlags::W_OK).is_ok(),
-        "cannot write your new certificate to {}: copy the user file to another directory, and select \
-         it with --cluster",
-        directory.display()
-    );
-    Ok(())
-}
-
 fn ask(status: &ClusterStatus) -> anyhow::Result<()> {
     let offline = status
         .members
@@ -137,13 +128,7 @@ fn save_new_file(user: RenewedUser, key: String, old: Option<&Path>) -> anyhow::
         "the CA is being replaced, but you will have no certificate: run \"fleetctl cluster user \
          remove {name}\" and \"add\" on a member"
     );
-    let file = UserFile {
-        user: name,
-        members: identity.members,
-        ca: identity.ca,
-        certificate: identity.certificate,
-        key,
-    };
+    let file = file::compose(&name, identity, key);
     file.save(&path, true).context(remedy)?;
     output::eprint(&format!(
         "Your new user file is {}; use it from now on if this command is interrupted",

@@ -1,5 +1,6 @@
 //! `fleetctl cluster user ...`: adds, removes and lists the users of the cluster.
 
+pub(super) mod file;
 mod renew;
 
 use std::path::PathBuf;
@@ -9,12 +10,11 @@ use api_types::v2::{Role, User, UserRequest};
 use api_types::warning::{WarningKind, lost_login};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
-use identity::{KeyPair, UserFile, check_user_name};
+use identity::{KeyPair, check_user_name};
 use model::protocol::{CA_REPLACEMENT, LIMITED_USERS};
 use terminal::{output, table, warnings};
 
 use crate::args::{GlobalOptions, OutputFormat, values};
-use crate::server_selection::Servers;
 use crate::timestamp;
 
 /// Manage the people who may use the cluster from elsewhere
@@ -145,11 +145,7 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
     check_user_name(name)?;
     let default_path = || PathBuf::from(format!("{name}.json"));
     let path = options.file.clone().unwrap_or_else(default_path);
-    ensure!(
-        !path.exists(),
-        "{} exists: delete it or select another file with --file",
-        path.display()
-    );
+    file::check_new(&path)?;
     let users = client.users().await.context("Unable to list the users")?;
     ensure!(
         users
@@ -199,23 +195,13 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
             "Unable to add user {name}: this fleetd does not know --namespaces; upgrade it first"
         );
     }
-    let file = UserFile {
-        user: name.clone(),
-        members: created.members,
-        ca: created.ca,
-        certificate: created.certificate,
-        key: key_pair.key,
-    };
-    let replace = false;
-    file.save(&path, replace)?;
+    let (expires, replace) = (created.expires, false);
+    file::compose(name, created, key_pair.key).save(&path, replace)?;
     output::print(&format!(
         "User {name} added; fleetctl connects with {}: use --cluster, or copy it to ~/.config/fleetctl/",
         path.display()
     ));
-    if let Some(expires) = created.expires {
-        let time = timestamp::format(expires, false);
-        output::print(&format!("The certificate expires at {time}"));
-    }
+    file::print_expiry(expires);
     Ok(())
 }
 
@@ -235,8 +221,7 @@ fn namespaces(user: &User) -> Option<String> {
 }
 
 async fn remove(client: &Client, global: &GlobalOptions, name: &str) -> anyhow::Result<()> {
-    let file = Servers::select(global)?.user_file;
-    let is_own = file.is_some_and(|path| UserFile::load(&path).is_ok_and(|it| it.user == name));
+    let is_own = file::own_login(global, name)?.is_some();
     if is_own {
         warnings::warn(&lost_login(name));
         warnings::apply_cluster_policy(client).await;

@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use api_types::v2::RenewalRequest;
 use clap::Args;
 use client::Client;
-use identity::{KeyPair, UserFile, check_user_name};
+use identity::{KeyPair, check_user_name};
 use terminal::output;
 
+use super::file;
 use crate::args::{GlobalOptions, values};
-use crate::server_selection::Servers;
-use crate::timestamp;
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -40,18 +39,17 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let name = &options.name;
     check_user_name(name)?;
-    let login = Servers::select(global)?.user_file;
-    let own = login.and_then(|path| Some((UserFile::load(&path).ok()?, path)));
-    let (own_file, own_path) = own.filter(|(file, _)| file.user == *name).unzip();
+    let (own_file, own_path) = file::own_login(global, name)?.unzip();
     let path = options.file.clone().or_else(|| own_path.clone());
     let path = path.unwrap_or_else(|| format!("{name}.json").into());
-    // any other file may be the only key to another cluster
+    // write through a link, as to a file in a directory of dotfiles
+    let target = path.canonicalize().unwrap_or_else(|_| path.clone());
     let is_login = own_path.is_some_and(|own| own == path);
-    ensure!(
-        is_login || !path.exists(),
-        "{} exists: delete it or select another file with --file",
-        path.display()
-    );
+    if is_login {
+        file::check_replaceable(&target)?;
+    } else {
+        file::check_new(&path)?;
+    }
 
     let key_pair = KeyPair::generate()?;
     let request = RenewalRequest {
@@ -61,23 +59,12 @@ pub(super) async fn run(
     };
     let renewed = client.renew_user(name, &request).await;
     let renewed = renewed.with_context(|| format!("Unable to renew user {name}"))?;
-    let file = UserFile {
-        user: name.clone(),
-        members: renewed.members,
-        ca: renewed.ca,
-        certificate: renewed.certificate,
-        key: key_pair.key,
-    };
-    // write through a link, as to a file in a directory of dotfiles
-    let target = path.canonicalize().unwrap_or_else(|_| path.clone());
-    file.save(&target, is_login)?;
+    let expires = renewed.expires;
+    file::compose(name, renewed, key_pair.key).save(&target, is_login)?;
     output::print(&format!(
         "User {name} renewed; {} has the new certificate",
         path.display()
     ));
-    if let Some(expires) = renewed.expires {
-        let time = timestamp::format(expires, false);
-        output::print(&format!("The certificate expires at {time}"));
-    }
+    file::print_expiry(expires);
     Ok(())
 }

@@ -41,7 +41,7 @@ fn each_difference_from_the_previous_release_has_a_reason() -> Result<()> {
     let (present, earlier) = (present?, earlier.map_err(|_| anyhow!("a panic"))??);
     let mut problems = Vec::new();
     for ((script, present), earlier) in scripts.iter().zip(&present).zip(&earlier) {
-        // two equal errors pass too, so show the results to whoever writes a script
+        // A step that fails alike with both releases passes. The output lets its author notice that.
         for (step, outcome) in script.compared_steps().zip(present) {
             println!("{}: {}\n{outcome}", step.place, step.text);
         }

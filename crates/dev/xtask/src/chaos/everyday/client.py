@@ -1,4 +1,4 @@
-"""Asks both sites, and writes numbers to PostgreSQL and Redis, at the addresses in argv.
+"""Asks both sites, and writes numbers to PostgreSQL and Redis, at the rate and addresses in argv.
 
 Prints a line for each request: the service, "ok" or "failed", the time of that outcome, and the number.
 """
@@ -6,8 +6,8 @@ import itertools, os, select, socket, sys, threading, time
 import psycopg2
 from psycopg2.extensions import POLL_OK, POLL_READ
 
-ADDRESSES = sys.argv[1:]
-INTERVAL = 0.05
+INTERVAL = 1 / int(sys.argv[1])
+ADDRESSES = sys.argv[2:]
 # A request fails after this many seconds without an answer.
 LIMIT = 5
 # A database is on only one of the machines, and the others may not answer at all.

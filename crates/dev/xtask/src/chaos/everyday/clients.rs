@@ -13,6 +13,9 @@ use super::application::{query_postgres, query_redis};
 use super::harm::{Harm, Service};
 use crate::bench::script::Script;
 
+/// The most that a client sends to each service.
+pub(super) const REQUESTS_PER_SECOND: usize = 20;
+
 /// A line of the log.
 struct Request {
     service: Service,
@@ -41,7 +44,8 @@ pub(super) fn log_file(lab: &Lab) -> PathBuf {
 impl Clients {
     pub(super) fn start(lab: &Lab) -> Result<Clients> {
         let addresses = Vec::from_iter(lab.machines().iter().map(|it| it.address().to_string()));
-        let arguments = Vec::from_iter(addresses.iter().map(String::as_str));
+        let rate = REQUESTS_PER_SECOND.to_string();
+        let arguments = Vec::from_iter([&rate].into_iter().chain(&addresses).map(String::as_str));
         let output = File::create(log_file(lab))?.into();
         Ok(Clients {
             _script: Script::start(lab, include_str!("client.py"), &arguments, output)?,

@@ -7,6 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::application::{CONTAINER, POSTGRES, REDIS};
+use super::clients::REQUESTS_PER_SECOND;
 use super::event::Kind;
 
 /// Which failed requests to a site fail a run.
@@ -21,7 +22,7 @@ pub(super) enum Visits {
 
 /// How many more requests a site may miss in a shutdown of all machines: those of 30 seconds. A plain
 /// server starts its units when it boots, and a cluster only when it has a quorum and their data.
-const COST_OF_A_COLD_START: usize = 30 * 20;
+const COST_OF_A_COLD_START: usize = 30 * REQUESTS_PER_SECOND;
 
 /// A service of the application. The three instances of the site count together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -249,6 +249,8 @@ fn play_day(day: Day, sides: [&dyn Side; 2], mut patroni: Option<Patroni<'_>>) -
     }
     ensure!(failures.is_empty(), "failures:\n{}", failures.join("\n"));
     ensure!(!interrupt.received(), "interrupted before the end");
-    println!("  no more harm than on the plain server, apart from the cost of a cold start");
+    println!(
+        "  no more harm than on the plain server, except what a shutdown of all machines may cost"
+    );
     Ok(())
 }

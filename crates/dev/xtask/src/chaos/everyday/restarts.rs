@@ -160,8 +160,8 @@ impl Restarts {
     /// - An extra copy has started after another run of its unit, and has ended before that run.
     /// - While all machines shut down, a unit may move to a machine that shuts down later. That move
     ///   and the start after the boot are one restart.
-    /// - After the boot, an instance of the site may stand in on another machine until its own is back.
-    ///   That is an extra copy too: the plain server has no instance before it has booted.
+    /// - After the boot, a unit's first run may stand in on another machine, until its own is back. That
+    ///   is an extra copy too: the plain server runs nothing before the last machine has booted.
     fn count(&self, all_off: Option<Duration>, harm: &mut Harm) {
         for run in self.runs.values() {
             let Some(end) = run.end else { continue };
@@ -173,13 +173,14 @@ impl Restarts {
             let relieves = |other: &Run| {
                 other.unit == run.unit && other.end.is_none() && other.machine != run.machine
             };
-            let service = Service::of_unit(&run.unit);
-            let stands_in = service == Service::Site
-                && all_off.is_some_and(|off| run.start > off)
-                && self.runs.values().any(relieves);
+            let is_first_after = |off: Duration| {
+                let runs = self.runs.values().filter(|it| it.unit == run.unit);
+                runs.map(|it| it.start).filter(|it| *it > off).min() == Some(run.start)
+            };
+            let stands_in = all_off.is_some_and(is_first_after) && self.runs.values().any(relieves);
             let ran_only_during_shutdown =
                 all_off.is_some_and(|off| run.start > self.since && end <= off);
-            let figures = harm.of(service);
+            let figures = harm.of(Service::of_unit(&run.unit));
             if stands_in || self.runs.values().any(outlasts) {
                 figures.extra_copies += 1;
             } else if !ran_only_during_shutdown {
@@ -246,5 +247,7 @@ mod tests {
             count(&[(1, Some(11)), (22, Some(30)), (31, None)], Some(20)),
             (1, 1)
         );
+        let twice = [(1, Some(11)), (22, Some(24)), (26, Some(30)), (31, None)];
+        assert_eq!(count(&twice, Some(20)), (2, 1));
     }
 }

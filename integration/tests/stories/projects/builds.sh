@@ -7,6 +7,7 @@ has() { test "$(fleetctl exec "$1" cat "$2")" = "$3"; }
 trap 'cat ../said >&2' EXIT
 mkdir -p /root/shop
 cd /root/shop || exit
+: >../said
 
 convert() {
     mkdir assets ../no-engine

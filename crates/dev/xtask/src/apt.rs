@@ -56,22 +56,26 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
 }
 
 fn find_missing<'a>(packages: &[&'a str]) -> Result<Vec<&'a str>> {
-    // dpkg-query fails if it does not know a package, but lists the others
+    let format = "${db:Status-Status} ${Package}, ${Provides}\n";
     let output = Command::new("dpkg-query")
-        .args(["--show", "--showformat", "${Package} ${db:Status-Status}\n"])
-        .args(packages)
+        .args(["--show", "--showformat", format])
         .output()
         .context("running dpkg-query")?;
     let list = String::from_utf8_lossy(&output.stdout);
-    let installed: Vec<_> = list
-        .lines()
-        .filter_map(|line| line.strip_suffix(" installed"))
-        .collect();
+    let present = Vec::from_iter(present_names(&list));
     Ok(packages
         .iter()
         .copied()
-        .filter(|package| !installed.contains(package))
+        .filter(|package| !present.contains(package))
         .collect())
+}
+
+/// The installed packages and what they provide: the makers' `nodejs` has `npm`, and excludes Debian's.
+fn present_names(list: &str) -> impl Iterator<Item = &str> {
+    list.lines()
+        .filter_map(|line| line.strip_prefix("installed "))
+        .flat_map(|names| names.split(','))
+        .filter_map(|name_and_version| name_and_version.split_whitespace().next())
 }
 
 fn apt_get() -> Command {
@@ -127,6 +131,13 @@ mod tests {
     use nix::libc;
 
     use super::*;
+
+    #[test]
+    fn a_package_is_present_if_an_installed_one_provides_it() {
+        let list = "installed nodejs, nodejs-dev (= 22), npm\nconfig-files rpm, \ninstalled nmap, \n";
+        let names = Vec::from_iter(present_names(list));
+        assert_eq!(names, ["nodejs", "nodejs-dev", "npm", "nmap"]);
+    }
 
     #[test]
     fn apt_waits_for_a_lock_but_not_after_other_errors() -> Result<()> {

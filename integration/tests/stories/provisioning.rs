@@ -73,7 +73,7 @@ fn the_two_programs_are_enough_for_a_cluster() -> Result<()> {
     wait_for_text(&["t 3600000000"], || m2.read(["sh", "-c", delay]))?;
 
     // that of an administrator does, with a warning
-    let own = format!("install -D {other} /etc/systemd/logind.conf.d/zz-fleet.conf");
+    let own = format!("install -D {other} /etc/systemd/logind.conf.d/override.conf");
     m2.read(["sh", "-c", &own])?;
     m2.read(["systemctl", "restart", "systemd-logind", "fleet"])?;
     wait_for_text(&["a reboot waits only 30s"], || m2.journal("fleet.service"))?;

@@ -2,14 +2,13 @@
 //!
 //! systemd-logind announces a shutdown before it stops anything, and waits for programs that hold a
 //! delay inhibitor, by default for 5 s (`InhibitDelayMaxSec=` in logind.conf(5)). See
-//! org.freedesktop.login1(5). fleet installs a file that raises this limit, but the file that sorts
-//! last wins, and other packages bring their own.
+//! org.freedesktop.login1(5).
+
+mod delay;
 
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use model::format_time_span;
-use model::spec::DEFAULT_JOB_WAIT;
 use zbus::{Connection, OwnedFd};
 
 /// Pause before another attempt to reach logind. Some machines do not run it.
@@ -60,7 +59,7 @@ impl ShutdownInhibitor {
         let mut signals = logind.receive_prepare_for_shutdown().await?;
         let reason = "hands its units over to other machines";
         let lock = logind.inhibit("shutdown", "fleet", reason, "delay").await?;
-        warn_about_short_delay(&logind).await;
+        delay::check(&logind).await;
         let announced = wait_for_signal(&mut signals, true).await;
         Ok(announced.then_some(ShutdownInhibitor { signals, lock }))
     }
@@ -75,27 +74,6 @@ impl ShutdownInhibitor {
     }
 }
 
-/// Warns if logind would end a shutdown's wait before a job's time is over.
-async fn warn_about_short_delay(logind: &LogindProxy<'_>) {
-    let delay = logind.inhibit_delay_max_usec().await;
-    if let Some(warning) = delay.ok().map(Duration::from_micros).and_then(short_delay) {
-        tracing::warn!("{warning}");
-    }
-}
-
-/// Describes a delay that is shorter than jobs expect by default.
-fn short_delay(delay: Duration) -> Option<String> {
-    let [actual, expected] = [delay, DEFAULT_JOB_WAIT].map(|it| format_time_span(it.as_secs()));
-    (delay < DEFAULT_JOB_WAIT).then(|| {
-        format!(
-            "a reboot waits only {actual} for running jobs, because systemd-logind has \
-             InhibitDelayMaxSec={actual}; \"systemd-analyze cat-config systemd/logind.conf\" shows \
-             which file sets it; set InhibitDelayMaxSec={expected} in \
-             /etc/systemd/logind.conf.d/zz-fleet.conf, and run \"systemctl kill -s HUP systemd-logind\""
-        )
-    })
-}
-
 /// Waits for the signal that a shutdown starts (`start`) or is cancelled. Returns false if the
 /// connection is lost.
 async fn wait_for_signal(signals: &mut PrepareForShutdownStream, start: bool) -> bool {
@@ -105,17 +83,4 @@ async fn wait_for_signal(signals: &mut PrepareForShutdownStream, start: bool) ->
         }
     }
     false
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_delay_below_the_time_of_jobs_is_reported() {
-        let warning = short_delay(Duration::from_secs(30)).unwrap_or_default();
-        assert!(warning.starts_with("a reboot waits only 30s"), "{warning}");
-        assert_eq!(short_delay(DEFAULT_JOB_WAIT), None);
-        assert_eq!(short_delay(Duration::from_micros(u64::MAX)), None);
-    }
 }

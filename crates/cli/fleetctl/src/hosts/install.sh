@@ -36,10 +36,6 @@ with_tar() {
         sed "s|/usr/bin/fleet|$bin/fleet|" usr/lib/systemd/system/$unit >$unit &&
             install -m 644 $unit "$path.new" && sync "$path.new" && mv -f "$path.new" "$path" || return
     done
-    # before 1.7.0, this file had a name that others override
-    for old in /usr/local/lib/systemd/logind.conf.d/fleet.conf /etc/systemd/logind.conf.d/fleet.conf; do
-        ! cmp -s usr/lib/systemd/logind.conf.d/zz-fleet.conf $old || mv -n $old "${old%/*}/zz-fleet.conf" || :
-    done
     # fleetd is last, because its version tells a repeated command that nothing is left to do
     mv -f "$bin/.fleetctl.new" "$bin/fleetctl" && mv -f "$bin/.fleetd.new" "$bin/fleetd" && restart_fleetd
 }

@@ -41,8 +41,20 @@ impl UserFile {
     /// # Errors
     /// If it cannot be written, or exists and `replace` is false.
     pub fn save(&self, path: &Path, replace: bool) -> Result<(), Error> {
-        let text = serde_json::to_string_pretty(self).unwrap_or_default() + "\n";
-        write_private_file(path, text.as_bytes(), replace)
+        write_private_file(path, self.text().as_bytes(), replace, None)
+    }
+
+    /// Writes the successor of the file `old` at `path`, for the same owner and readers.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn save_as_successor(&self, path: &Path, old: &Path) -> Result<(), Error> {
+        let like = old.metadata().ok();
+        write_private_file(path, self.text().as_bytes(), true, like.as_ref())
+    }
+
+    fn text(&self) -> String {
+        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
     }
 }
 

@@ -193,10 +193,15 @@ impl CurrentAccessList {
     pub(super) async fn revoked(&self, owner: &CertificateOwner) {
         let mut list = self.list.subscribe();
         let is_revoked = |list: &AccessList| identify(list, &self.machine, owner).is_none();
-        tokio::select! {
-            // fails only if the sender is dropped, which `self` owns
-            _ = list.wait_for(is_revoked) => {}
-            () = expired(owner) => {}
+        let is_user = matches!(owner.subject, Subject::User(_));
+        loop {
+            tokio::select! {
+                // fails only if the sender is dropped, which `self` owns
+                _ = list.wait_for(is_revoked) => return,
+                () = expired(owner) => return,
+                // a user expires without a change of the list
+                () = tokio::time::sleep(EXPIRY_INTERVAL), if is_user => {}
+            }
         }
     }
 
@@ -242,7 +247,9 @@ fn identify(
         }
         Subject::User(name) => {
             let user = list.users.get(name)?;
-            user.has_certificate(&fingerprint).then(|| Caller::User {
+            // the certificate before a renewal may be valid for longer than its user
+            let is_current = user.expiry().is_none_or(|end| unix_time().as_secs() < end);
+            (is_current && user.has_certificate(&fingerprint)).then(|| Caller::User {
                 name: name.clone(),
                 role: user.role,
                 namespaces: user.namespaces().to_vec(),

@@ -1,7 +1,7 @@
 //! The files of machines and users.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use identity::{Authority, Error, KeyPair, MachineIdentity, UserFile};
@@ -116,6 +116,13 @@ fn user_files_are_private() {
     assert!(matches!(file.save(&path, false), Err(Error::File { .. })));
     file.save(&path, true).unwrap();
     assert_eq!(mode(&path), 0o600);
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+    // only root can give a file away
+    let _ = std::os::unix::fs::chown(&path, Some(1234), Some(1234));
+    let owner = || fs::metadata(&path).map(|it| (it.uid(), it.gid())).unwrap();
+    let before = owner();
+    file.save_as_successor(&path, &path).unwrap();
+    assert_eq!((owner(), mode(&path)), (before, 0o640));
     assert_eq!(UserFile::load(&path).unwrap(), file);
     fs::write(&path, "{}").unwrap();
     assert!(matches!(

@@ -123,13 +123,15 @@ fn new_path(user_file: &Path) -> PathBuf {
 
 fn save_new_file(user: RenewedUser, key: String, old: Option<&Path>) -> anyhow::Result<PathBuf> {
     let RenewedUser { name, identity } = user;
-    let path = new_path(old.unwrap_or(Path::new(&format!("{name}.json"))));
+    let default = PathBuf::from(format!("{name}.json"));
+    let old = old.unwrap_or(&default);
+    let path = new_path(old);
     let remedy = format!(
         "the CA is being replaced, but you will have no certificate: run \"fleetctl cluster user \
          remove {name}\" and \"add\" on a member"
     );
     let file = file::compose(&name, identity, key);
-    file.save(&path, true).context(remedy)?;
+    file.save_as_successor(&path, old).context(remedy)?;
     output::eprint(&format!(
         "Your new user file is {}; use it from now on if this command is interrupted",
         path.display()

@@ -1,5 +1,7 @@
 //! What the certificate of a user allows, and when it ends.
 
+use std::time::Duration;
+
 use api_types::v2::{RenewalRequest, Role, User, UserResponse};
 use identity::{Fingerprint, KeyPair};
 use tokio::time::timeout;
@@ -120,6 +122,25 @@ async fn a_renewal_keeps_the_rights_and_the_certificate_in_use() {
     member.wait_for_access(|list| list.users.is_empty()).await;
     assert_eq!([status(&second).await, status(&third).await], [401, 401]);
     assert_eq!(member.local(line, &without_end).await.status, 404);
+}
+
+#[tokio::test]
+async fn the_certificate_before_a_renewal_ends_with_its_user() {
+    let member = TestMember::init().await;
+    let endless = member.add_user("ann", Role::Viewer).await;
+    let request = RenewalRequest {
+        certificate_request: KeyPair::generate().unwrap().certificate_request,
+        valid_seconds: Some(1),
+        certificate_in_use: None,
+    };
+    let renewal = member.local("POST /fleet/v2/cluster/users/ann/renewal", &request);
+    assert_eq!(renewal.await.status, 200);
+    let refused = async {
+        while member.send(Some(&endless), UNITS).await.status != 401 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(TIMEOUT, refused).await.unwrap();
 }
 
 #[tokio::test]

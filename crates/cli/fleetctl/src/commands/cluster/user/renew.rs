@@ -27,7 +27,7 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 The user keeps the role, the namespaces and the sessions in the web UI. The previous file works
-until it expires, or until the next renewal. If a file has leaked, remove the user instead.
+until either file expires, or until the next renewal. If a file has leaked, remove the user instead.
 
 Example:
   fleetctl cluster user renew alice --expires 90d";
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let path = path.unwrap_or_else(|| format!("{name}.json").into());
     // write through a link, as to a file in a directory of dotfiles
     let target = path.canonicalize().unwrap_or_else(|_| path.clone());
-    let is_login = own_path.is_some_and(|own| own == path);
+    let is_login = own_path.is_some_and(|own| own.canonicalize().is_ok_and(|it| it == target));
     if is_login {
         file::check_replaceable(&target)?;
     } else {
@@ -60,7 +60,12 @@ pub(super) async fn run(
     let renewed = client.renew_user(name, &request).await;
     let renewed = renewed.with_context(|| format!("Unable to renew user {name}"))?;
     let expires = renewed.expires;
-    file::compose(name, renewed, key_pair.key).save(&target, is_login)?;
+    let file = file::compose(name, renewed, key_pair.key);
+    if is_login {
+        file.save_as_successor(&target, &target)?;
+    } else {
+        file.save(&target, false)?;
+    }
     output::print(&format!(
         "User {name} renewed; {} has the new certificate",
         path.display()

@@ -41,7 +41,11 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
     let wrong = cluster.try_fleetctl("cluster front set other.example.com --web-ui")?;
     ensure_failed_with(&wrong, "set web_url=https://other.example.com")?;
     cluster.write_unit("own.caddy", "header X-Own yes")?;
-    for option in ["--directives own.caddy", "--web-ui", "--web-ui"] {
+    for option in [
+        "--web-ui",
+        "--web-ui",
+        "--directives own.caddy --access-log yes",
+    ] {
         cluster.fleetctl(&format!("cluster front set fleet.example.com {option}"))?;
     }
     let directives = cluster.fleetctl("cluster front cat fleet.example.com")?;
@@ -56,6 +60,13 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
     wait_for("the certificate", TIMEOUT, || {
         front::get(lab, m1, link.trim())
     })?;
+    let log = || cluster.fleetctl("journal --domain fleet.example.com");
+    wait_for_text(&["/sign-in/REDACTED"], log)?;
+    let secret = link.trim().rsplit('/').next().unwrap_or_default();
+    ensure!(
+        !m1.read(["journalctl"])?.contains(secret),
+        "the link is in the journal"
+    );
     ensure!(
         front::get(lab, m1, URL).is_err(),
         "a stranger gets the overview"

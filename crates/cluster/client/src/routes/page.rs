@@ -20,7 +20,8 @@ pub const PAGE_HEADERS: [(&str, &str); 6] = [
     ),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
-    ("referrer-policy", "same-origin"),
+    // the path of a sign-in link must reach no access log as a referrer
+    ("referrer-policy", "strict-origin"),
     ("x-content-type-options", "nosniff"),
     ("cache-control", "no-store"),
 ];

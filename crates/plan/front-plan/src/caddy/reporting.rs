@@ -49,15 +49,19 @@ pub(super) fn access_log_routes(sites: &Sites) -> Vec<Value> {
 /// Caddy's `logging`.
 pub(super) fn logging(sites: &Sites) -> Value {
     let (errors, proxies) = ("http.log.error", "http.handlers.reverse_proxy");
+    // viewers read these logs, and a link to the web UI may be unused after a preview has fetched it
+    let encoder = json!({"format": "filter", "wrap": {"format": "json"}, "fields": {
+        "request>uri": {"filter": "regexp", "regexp": "^/sign-in/[0-9a-f]{32}", "value": "/sign-in/REDACTED"},
+    }});
     json!({"logs": {
-        "default": {"exclude": [errors, proxies, format!("http.log.access.{ONLY_COUNTED}")]},
+        "default": {"exclude": [errors, proxies, format!("http.log.access.{ONLY_COUNTED}")], "encoder": encoder},
         "requests": request_log::configuration(sites),
         // Caddy logs an error that has got a page only at this level
-        "errors": {"include": [errors], "level": "DEBUG"},
+        "errors": {"include": [errors], "level": "DEBUG", "encoder": encoder},
         // A request that waits for an instance logs four failed lookups a second. The visitors of
         // one stopped site would exceed journald's rate limit, which drops the logs of all sites.
         // Each second, Caddy keeps the first line of a kind and every thousandth after it.
-        "proxies": {"include": [proxies], "sampling": {"first": 1, "thereafter": 1000}},
+        "proxies": {"include": [proxies], "sampling": {"first": 1, "thereafter": 1000}, "encoder": encoder},
     }})
 }
 

@@ -157,16 +157,18 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
                 )?;
             }
             let host = &host_name(host)?;
-            let mut directives = read(directives.as_slice())?;
-            if *web_ui {
-                directives = Some(web_ui::add_to(directives, client, &front, host).await?);
-            }
+            let given = read(directives.as_slice())?;
+            let directives = web_ui::directives(given, *web_ui, client, &front, host).await?;
             let change = SiteChange {
                 directives,
                 certificate: read(certificate)?,
                 access_log: *access_log,
                 error_page: read(error_page.as_slice())?,
             };
+            ensure!(
+                change != SiteChange::default(),
+                "Nothing to change; \"--directives /dev/null\" removes the web UI"
+            );
             client
                 .change_site(host, &change)
                 .await

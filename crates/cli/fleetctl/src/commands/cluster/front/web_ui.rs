@@ -2,31 +2,62 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api_types::v2::{FrontStatus, SiteChange, WebUi};
 use client::Client;
+use model::domain::standard_spelling;
 
-/// Adds the directive for the web UI to the `given` ones, or else to those that the host name has.
-pub(super) async fn add_to(
+/// The comment that ends the web UI's line among the directives.
+const MARK: &str = " # web UI";
+
+/// Returns the directives of `front set`: the `given` ones, and the web UI's line if it is `wanted` or
+/// was there before. Empty directives remove that line too.
+pub(super) async fn directives(
     given: Option<String>,
+    wanted: bool,
     client: &Client,
     front: &FrontStatus,
     host: &str,
-) -> Result<String> {
-    let proxy = directive(front.web_ui.as_ref(), host)?;
-    let others = if let Some(given) = given {
-        given
+) -> Result<Option<String>> {
+    let line = if wanted {
+        check_unused(front, host)?;
+        Some(directive(front.web_ui.as_ref(), host)? + MARK)
+    } else if front.web_ui.is_some() && given.as_ref().is_some_and(|it| !it.is_empty()) {
+        None
     } else {
-        // an empty change only reads the directives
-        let present = client.change_site(host, &SiteChange::default()).await?;
-        present.directives.unwrap_or_default()
+        return Ok(given);
     };
-    let others = others.lines().filter(|line| *line != proxy);
-    Ok(Vec::from_iter(others.chain([proxy.as_str()])).join("\n"))
+    // an empty change only reads the directives
+    let present = client.change_site(host, &SiteChange::default()).await?;
+    let present = present.directives.unwrap_or_default();
+    Ok(Some(merge(&present, given.as_deref(), line.as_deref())))
+}
+
+fn merge(present: &str, given: Option<&str>, line: Option<&str>) -> String {
+    let is_marked = |line: &&str| line.ends_with(MARK);
+    let others = given.unwrap_or(present);
+    let Some(line) = line.or(others.lines().chain(present.lines()).find(is_marked)) else {
+        return others.to_owned();
+    };
+    let others = others.lines().filter(|it| !is_marked(it));
+    Vec::from_iter(others.chain([line])).join("\n")
+}
+
+/// The web UI would answer in place of the units.
+fn check_unused(front: &FrontStatus, host: &str) -> Result<()> {
+    let host = standard_spelling(host).to_ascii_lowercase();
+    let mut domains = front
+        .domains
+        .iter()
+        .filter(|it| super::host_of_url(&it.url) == Some(&host));
+    match domains.find_map(|domain| domain.units.keys().next()) {
+        Some(unit) => bail!("{unit} serves {host}: give the web UI a host name of its own"),
+        None => Ok(()),
+    }
 }
 
 fn directive(web_ui: Option<&WebUi>, host: &str) -> Result<String> {
-    let expected = format!("https://{}", model::domain::standard_spelling(host));
+    let expected = format!("https://{}", standard_spelling(host).to_ascii_lowercase());
     let is_at_host = |web_ui: &&WebUi| {
         let port = web_ui.url.strip_prefix(&expected);
         port.is_some_and(|port| port.is_empty() || port.starts_with(':'))
@@ -57,6 +88,16 @@ fn directive(web_ui: Option<&WebUi>, host: &str) -> Result<String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn there_is_one_line_for_the_web_ui_and_other_directives_keep_it() {
+        let (old, new) = ("proxy 1 # web UI", "proxy 2 # web UI");
+        let present = format!("a\n{old}");
+        assert_eq!(merge(&present, None, Some(new)), format!("a\n{new}"));
+        assert_eq!(merge(&present, Some("b"), None), format!("b\n{old}"));
+        assert_eq!(merge(&present, Some(&present), None), present);
+        assert_eq!(merge("a", Some("b\r\nc"), None), "b\r\nc");
+    }
 
     #[test]
     fn the_web_ui_must_be_at_the_host_name_and_on_loopback() {

@@ -64,6 +64,8 @@ jobs:
           init-shell: none
           generate-run-shell: false
       - run: cargo xtask test --all ${{ matrix.part }}
+        # The end of the job's own time would skip the upload.
+        timeout-minutes: 330
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

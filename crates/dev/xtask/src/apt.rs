@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn a_package_is_present_if_an_installed_one_provides_it() {
-        let list = "installed nodejs, nodejs-dev (= 22), npm\nconfig-files rpm, \ninstalled nmap, \n";
+        let list =
+            "installed nodejs, nodejs-dev (= 22), npm\nconfig-files rpm, \ninstalled nmap, \n";
         let names = Vec::from_iter(present_names(list));
         assert_eq!(names, ["nodejs", "nodejs-dev", "npm", "nmap"]);
     }

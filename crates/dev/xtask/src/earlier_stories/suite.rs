@@ -84,7 +84,8 @@ impl Suite {
 
     /// The file with the output of all attempts of a story.
     pub(super) fn log(&self, story: &Story) -> PathBuf {
-        self.source.join("logs").join(&story.0)
+        // GitHub refuses an artifact with a colon in a file's name
+        self.source.join("logs").join(story.0.replace("::", "-"))
     }
 
     pub(super) fn run(&self, story: &Story) -> Result<Outcome> {

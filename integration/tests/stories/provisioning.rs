@@ -75,7 +75,7 @@ fn the_two_programs_are_enough_for_a_cluster() -> Result<()> {
     // that of an administrator does, with a warning
     let own = format!("install -D {other} /etc/systemd/logind.conf.d/override.conf");
     m2.read(["sh", "-c", &own])?;
-    m2.read(["systemctl", "restart", "systemd-logind", "fleet"])?;
+    m2.read(["systemctl", "restart", "systemd-logind"])?;
     wait_for_text(&["a reboot waits only 30s"], || m2.journal("fleet.service"))?;
     ensure!(!m1.journal("fleet.service")?.contains("a reboot waits only"));
     Ok(())

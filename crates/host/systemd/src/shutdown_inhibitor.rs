@@ -11,8 +11,11 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use zbus::{Connection, OwnedFd};
 
-/// Pause before another attempt to reach logind. Some machines do not run it.
-const RECONNECT_INTERVAL: Duration = Duration::from_secs(60);
+/// The first pause before another attempt to reach logind. A reboot may follow a restart of D-Bus at once.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+
+/// The pause doubles up to this limit, because some machines do not run logind.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 #[zbus::proxy(
     interface = "org.freedesktop.login1.Manager",
@@ -40,16 +43,21 @@ impl ShutdownInhibitor {
     /// [`ShutdownInhibitor::release`]. On a machine without logind this never returns.
     #[boxed::future]
     pub async fn wait_for_shutdown() -> ShutdownInhibitor {
+        let mut pause = MIN_PAUSE;
         loop {
             match ShutdownInhibitor::inhibit().await {
                 Ok(Some(inhibitor)) => return inhibitor,
-                Ok(None) => tracing::debug!("connection to logind lost"),
+                Ok(None) => {
+                    tracing::debug!("connection to logind lost");
+                    pause = MIN_PAUSE;
+                }
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
                     tracing::debug!(error, "cannot delay shutdowns of this machine");
                 }
             }
-            tokio::time::sleep(RECONNECT_INTERVAL).await;
+            tokio::time::sleep(pause).await;
+            pause = MAX_PAUSE.min(pause * 2);
         }
     }
 
@@ -59,8 +67,10 @@ impl ShutdownInhibitor {
         let mut signals = logind.receive_prepare_for_shutdown().await?;
         let reason = "hands its units over to other machines";
         let lock = logind.inhibit("shutdown", "fleet", reason, "delay").await?;
-        delay::check(&logind).await;
-        let announced = wait_for_signal(&mut signals, true).await;
+        let announced = tokio::select! {
+            announced = wait_for_signal(&mut signals, true) => announced,
+            never = delay::watch(&logind) => match never {},
+        };
         Ok(announced.then_some(ShutdownInhibitor { signals, lock }))
     }
 

@@ -3,11 +3,13 @@
 //! The package's `logind.conf.d/fleet.conf` allows an hour, but the file that sorts last wins. That
 //! should be an administrator's, and not that of `unattended-upgrades`, which allows 30 seconds.
 
+use std::convert::Infallible;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use model::format_time_span;
 use model::spec::DEFAULT_JOB_WAIT;
 
@@ -18,8 +20,22 @@ const OF_PACKAGES: &str = "/usr/lib/systemd/logind.conf.d";
 const OF_THIS_BOOT: &str = "/run/systemd/logind.conf.d";
 const SIGHUP: i32 = 1;
 
+/// Checks the delay now, and after each restart of logind, which then reads its files again.
+pub(super) async fn watch(logind: &LogindProxy<'_>) -> Infallible {
+    let owners = logind.inner().receive_owner_changed().await;
+    check(logind).await;
+    if let Ok(mut owners) = owners {
+        while let Some(owner) = owners.next().await {
+            if owner.is_some() {
+                check(logind).await;
+            }
+        }
+    }
+    std::future::pending().await
+}
+
 /// Corrects the order of the files, and warns if logind would still end the wait before a job's time.
-pub(super) async fn check(logind: &LogindProxy<'_>) {
+async fn check(logind: &LogindProxy<'_>) {
     let reloaded = match sort_other_file_first(Path::new(OF_PACKAGES), Path::new(OF_THIS_BOOT)) {
         Ok(()) => reload(logind).await.map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),

@@ -112,6 +112,9 @@ pub struct Report {
     /// The host names whose directives or certificate its Caddy refuses. The reason may quote a
     /// password, and is only logged.
     pub refused: BTreeSet<String>,
+    /// The host names that lead to the web UI, although the machine does not serve it at them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_web_ui: BTreeSet<String>,
 }
 
 impl Key<'_> {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::v2::FrontSettings;
+use api_types::v2::{FrontSettings, WebUi};
 use model::content::Digest;
 use model::domain::Domain;
 use model::endpoints::{Availability, UnitCopy};
@@ -97,6 +97,14 @@ impl Sites {
         } else {
             vec![http]
         }
+    }
+
+    /// The host names that lead to the web UI, but not to the one of a machine.
+    pub fn without_web_ui(&self, web_ui: Option<&WebUi>) -> BTreeSet<String> {
+        let hosts = self.hosts.iter().filter(|(host, site)| {
+            WebUi::is_in(&site.directives) && !web_ui.is_some_and(|it| it.is_at(host))
+        });
+        hosts.map(|(host, _)| host.clone()).collect()
     }
 
     /// The domains that are served. A host name with only directives counts as one.

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use api_types::v2::{DomainStatus, FrontMachine, FrontStatus};
-use model::Cluster;
+use api_types::v2::{DomainStatus, FrontMachine, FrontStatus, WebUi};
 use model::domain::Domain;
-use model::format_time_span;
+use model::{Cluster, MachineId, format_time_span};
 
 use crate::{Cause, Front, KeyReplacement, Orders};
 
@@ -77,6 +76,7 @@ impl Front {
             next_order: due(domain),
             problem: self
                 .problem(domain.host(), due(domain), now)
+                .or_else(|| self.web_ui_problem(domain.host(), cluster))
                 .unwrap_or_default(),
             ..DomainStatus::default()
         });
@@ -115,6 +115,27 @@ impl Front {
             Some(KeyReplacement::Closes(_))
         );
         is_closing.then(|| "the ACME account from before \"replace-ca\" is not closed yet; see \"journalctl -u fleet\" on the leader".to_owned())
+    }
+
+    /// Says why a host name that leads to the web UI does not give all visitors what they expect.
+    fn web_ui_problem(&self, host: &str, cluster: &Cluster) -> Option<String> {
+        if !WebUi::is_in(&self.records.sites.get(host)?.directives) {
+            return None;
+        }
+        if !self.hosts.get(host)?.is_empty() {
+            return Some(
+                "the web UI answers in place of the units; give them another Domain=".to_owned(),
+            );
+        }
+        let lacks_it = |id: &&MachineId| {
+            let report = self.records.reports.get(id.as_str());
+            report.is_some_and(|report| report.without_web_ui.contains(host))
+        };
+        let machine = cluster.machines.get(self.machines.iter().find(lacks_it)?)?;
+        Some(format!(
+            "{} does not serve the web UI; set web_url=https://{host} in its fleet.conf, and restart fleet",
+            machine.address
+        ))
     }
 
     /// Says why an order has failed or must wait, and for how long. `wait` is in seconds.

@@ -11,6 +11,7 @@ mod options;
 mod parse;
 mod syntax;
 
+use api_types::v2::WebUi;
 use nix::unistd::{AccessFlags, access};
 
 pub use last_good::load_for_start;
@@ -19,6 +20,12 @@ pub use load::{ConfigError, InvalidValue, LoadedConfig, load, parse};
 pub use options::{Config, ConfigOption, OPTIONS};
 
 impl Config {
+    /// Where this machine serves the web UI, if that has a permanent address.
+    pub(crate) fn web_ui(&self) -> Option<WebUi> {
+        let (url, listen) = (self.web_url.clone()?, self.web_listen?);
+        Some(WebUi { url, listen })
+    }
+
     /// Returns an option whose directory is missing, and in a place where fleetd may not write.
     pub(crate) fn uncreatable_directory(&self, is_member: bool) -> Option<&'static str> {
         let has_store = self.uses_embedded_store(is_member);

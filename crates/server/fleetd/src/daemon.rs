@@ -255,6 +255,7 @@ impl Daemon {
             registration: daemon.registration.subscribe(),
             network: network_files,
             names: daemon.names.clone(),
+            web_ui: config.web_ui(),
         });
         let front_monitor = front::Monitor::default();
         let api = daemon

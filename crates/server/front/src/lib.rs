@@ -41,6 +41,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::WebUi;
 use dns::NameFiles;
 use front_plan::Front;
 use futures_util::future::BoxFuture;
@@ -76,6 +77,8 @@ pub struct View {
 pub trait ThisMachine: Send + Sync {
     /// The machine as it would register.
     fn machine(&self) -> Machine;
+    /// Its web UI, if that has a permanent address.
+    fn web_ui(&self) -> Option<&WebUi>;
     /// What it tells the fronts now.
     fn answer(&self) -> BoxFuture<'_, io::Result<Answer>>;
 }
@@ -98,7 +101,7 @@ pub async fn run(
     tokio::select! {
         () = follower.run() => Ok(()),
         () = Box::pin(router.run(view.subscribe(), confirmed.subscribe(), &duty)) => Ok(()),
-        () = Box::pin(server::run(&machine, &vault, registry.own_conditions(), names.as_ref(), duty.subscribe())) => Ok(()),
+        () = Box::pin(server::run(&machine, &vault, registry.own_conditions(), names.as_ref(), local.web_ui(), duty.subscribe())) => Ok(()),
         () = Box::pin(monitor.run(registry.own_conditions(), duty.subscribe())) => Ok(()),
         () = Box::pin(issuer::run(&vault, view.subscribe())) => Ok(()),
         () = Box::pin(issuer::replace_keys(&vault, &cluster, view.subscribe())) => Ok(()),

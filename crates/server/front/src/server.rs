@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::WebUi;
 use dns::NameFiles;
 use front_plan::caddy::{Edition, Part, configuration};
 use front_plan::{Front, Key, Report, Sites};
@@ -65,6 +66,7 @@ pub(crate) async fn run(
     vault: &Vault,
     conditions: &OwnConditions,
     names: Option<&NameFiles>,
+    web_ui: Option<&WebUi>,
     mut duty: watch::Receiver<Duty>,
 ) {
     let mut server = Server::default();
@@ -84,6 +86,7 @@ pub(crate) async fn run(
                 if is_reload {
                     rest = MAX_REST.min(started.elapsed() * 2);
                 }
+                server.report.without_web_ui = sites.without_web_ui(web_ui);
                 let serves = server.report.problem.is_empty();
                 let ports = if serves {
                     sites.public_ports()

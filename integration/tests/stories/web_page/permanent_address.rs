@@ -74,7 +74,17 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
     let sign_in = format!("-d enter -H Origin:{URL} -c cookies {}", link.trim());
     front::get(lab, m1, &sign_in)?;
     let overview = || front::get(lab, m2, &format!("-b cookies {URL}"));
-    wait_for_text(&["alice"], overview).map(drop)
+    wait_for_text(&["alice"], overview)?;
+
+    // the status names a machine without the web UI, and units that the web UI hides
+    let status = || cluster.fleetctl("cluster front");
+    ensure!(!status()?.contains("web UI"), "{}", status()?);
+    let forget = "sed -i /^web_url/d /etc/fleet/fleet.conf && systemctl restart fleet";
+    m2.read(["sh", "-c", forget])?;
+    wait_for_text(&["10.99.0.12 does not serve the web UI"], status)?;
+    let unit = format!("{SLEEP}[X-Fleet]\nPort=8080\nDomain=fleet.example.com\n");
+    cluster.start("blog.service", &unit)?;
+    wait_for_text(&["the web UI answers in place of the units"], status).map(drop)
 }
 
 /// curl takes the place of the proxy.

@@ -69,6 +69,22 @@ pub struct WebUi {
     pub listen: std::net::SocketAddr,
 }
 
+impl WebUi {
+    /// The comment that ends the web UI's line among the directives of a host name.
+    pub const MARK: &str = " # web UI";
+
+    /// Whether directives pass their host name to the web UI.
+    pub fn is_in(directives: &str) -> bool {
+        directives.lines().any(|line| line.ends_with(Self::MARK))
+    }
+
+    /// Whether browsers are to open the web UI with HTTPS at a host name, on any port.
+    pub fn is_at(&self, host: &str) -> bool {
+        let port = self.url.strip_prefix(&format!("https://{host}"));
+        port.is_some_and(|port| port.is_empty() || port.starts_with(':'))
+    }
+}
+
 /// A machine of the front.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use agent::Agent;
+use api_types::v2::WebUi;
 use front::{Answer, Instance, ThisMachine};
 use futures_util::future::BoxFuture;
 use model::{Cluster, Machine};
@@ -17,11 +18,16 @@ pub(super) struct LocalSites {
     pub(super) registration: watch::Receiver<Registration>,
     pub(super) network: Option<NetworkFiles>,
     pub(super) names: Option<dns::NameFiles>,
+    pub(super) web_ui: Option<WebUi>,
 }
 
 impl ThisMachine for LocalSites {
     fn machine(&self) -> Machine {
         self.registration.borrow().machine.clone()
+    }
+
+    fn web_ui(&self) -> Option<&WebUi> {
+        self.web_ui.as_ref()
     }
 
     fn answer(&self) -> BoxFuture<'_, io::Result<Answer>> {

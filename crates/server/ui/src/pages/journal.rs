@@ -230,7 +230,9 @@ pub(crate) async fn stream(
             }
         }
     });
-    Ok(Sse::new(lines).keep_alive(KeepAlive::default()))
+    // nginx would hold the lines back until its buffer is full
+    let unbuffered = [("x-accel-buffering", "no")];
+    Ok((unbuffered, Sse::new(lines).keep_alive(KeepAlive::default())))
 }
 
 fn line(item: &JournalItem, machines: &MachineIndex) -> Option<Markup> {

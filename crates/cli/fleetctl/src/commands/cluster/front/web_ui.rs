@@ -7,9 +7,6 @@ use api_types::v2::{FrontStatus, SiteChange, WebUi};
 use client::Client;
 use model::domain::standard_spelling;
 
-/// The comment that ends the web UI's line among the directives.
-const MARK: &str = " # web UI";
-
 /// Returns the directives of `front set`: the `given` ones, and the web UI's line if it is `wanted` or
 /// was there before. Empty directives remove that line too.
 pub(super) async fn directives(
@@ -21,7 +18,7 @@ pub(super) async fn directives(
 ) -> Result<Option<String>> {
     let line = if wanted {
         check_unused(front, host)?;
-        Some(directive(front.web_ui.as_ref(), host)? + MARK)
+        Some(directive(front.web_ui.as_ref(), host)? + WebUi::MARK)
     } else if front.web_ui.is_some() && given.as_ref().is_some_and(|it| !it.is_empty()) {
         None
     } else {
@@ -34,7 +31,7 @@ pub(super) async fn directives(
 }
 
 fn merge(present: &str, given: Option<&str>, line: Option<&str>) -> String {
-    let is_marked = |line: &&str| line.ends_with(MARK);
+    let is_marked = |line: &&str| WebUi::is_in(line);
     let others = given.unwrap_or(present);
     let Some(line) = line.or(others.lines().chain(present.lines()).find(is_marked)) else {
         return others.to_owned();
@@ -57,14 +54,10 @@ fn check_unused(front: &FrontStatus, host: &str) -> Result<()> {
 }
 
 fn directive(web_ui: Option<&WebUi>, host: &str) -> Result<String> {
-    let expected = format!("https://{}", standard_spelling(host).to_ascii_lowercase());
-    let is_at_host = |web_ui: &&WebUi| {
-        let port = web_ui.url.strip_prefix(&expected);
-        port.is_some_and(|port| port.is_empty() || port.starts_with(':'))
-    };
-    let WebUi { listen, .. } = web_ui.filter(is_at_host).with_context(|| {
+    let name = standard_spelling(host).to_ascii_lowercase();
+    let WebUi { listen, .. } = web_ui.filter(|it| it.is_at(&name)).with_context(|| {
         format!(
-            "The web UI is not at {host}: set web_url={expected} in /etc/fleet/fleet.conf of every \
+            "The web UI is not at {host}: set web_url=https://{name} in /etc/fleet/fleet.conf of every \
              machine, and restart fleet; this needs Flotilla 1.7.0"
         )
     })?;

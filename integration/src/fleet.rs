@@ -122,8 +122,12 @@ impl Fleet {
     /// The programs of a released version, with their own unit files.
     ///
     /// # Errors
-    /// The programs have not been built.
+    /// The programs have not been built, or a main story asks for them.
     pub fn released(version: Version) -> Result<Fleet> {
+        ensure!(
+            std::env::var_os(release::ONLY_HOST_SYSTEM).is_none(),
+            "\"cargo xtask test\" builds no earlier release; move the story to a subject that is not in MAIN_SUBJECTS"
+        );
         let fleet = Self::from_folder(version.folder().join("programs"));
         Ok(Fleet {
             source: version.folder().join("source"),

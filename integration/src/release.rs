@@ -74,8 +74,8 @@ const BARE_PACKAGES: &str = "systemd,systemd-sysv,libpam-systemd,dbus,openssh-se
 const HOST_LIBRARIES: &str = "usr/local/lib/host";
 const LOADER: &str = "ld-linux-x86-64.so.2";
 
-/// If this variable is set, machines may run only the host's system. A story that asks for another
-/// release then fails even on a host that has it from an earlier run.
+/// If this variable is set, machines may run only the host's system and the present programs. A story that
+/// asks for another release of either then fails even on a host that has it from an earlier run.
 pub const ONLY_HOST_SYSTEM: &str = "FLOTILLA_ONLY_HOST_SYSTEM";
 
 /// The root file system of a Debian release.

@@ -1,13 +1,12 @@
 //! The scripts in `integration/compatibility` give the results that each released version has given.
 //! Its README describes them.
 
-mod behavior;
 mod cases;
 mod generated;
-mod player;
+pub(crate) mod player;
 mod recording;
-mod results;
-mod script;
+pub(crate) mod results;
+pub(crate) mod script;
 
 use anyhow::{Result, ensure};
 use integration::{Fleet, Version};

@@ -67,6 +67,7 @@ mod placement;
 mod plain_systemd;
 mod postgres_ha;
 mod power_fencing;
+mod previous_release;
 mod projects;
 mod provisioning;
 mod quadlets;

@@ -54,7 +54,6 @@ pub(crate) const MAIN_STORIES: Packages = &[
     "busybox-static",
     "caddy",
     "dnsmasq-base",
-    "docker.io",
     "fence-agents",
     "nginx-light",
     "pebble",
@@ -80,6 +79,7 @@ pub(crate) const DEFAULT_CLIENTS: Packages = &[
 
 /// What the other short stories add.
 pub(crate) const SHORT_STORIES: Packages = &[
+    "docker.io",
     "docker-registry",
     "git",
     "gunicorn",

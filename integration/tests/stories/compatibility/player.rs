@@ -23,11 +23,11 @@ const EMPTY_THE_CLUSTER: &str = "fleetctl destroy $(fleetctl list-unit-files --n
      test -z \"$(fleetctl list-units --no-legend)\"";
 
 /// Plays scripts on a new cluster. Returns the outcomes of the compared steps of each.
-pub(super) fn play_all(name: &str, fleet: Fleet, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
+pub(crate) fn play_all(name: &str, fleet: Fleet, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
     play_on(&boot(Lab::unique(name)?, fleet)?, name, scripts)
 }
 
-pub(super) fn boot(lab: Lab, fleet: Fleet) -> Result<Cluster> {
+pub(crate) fn boot(lab: Lab, fleet: Fleet) -> Result<Cluster> {
     // under load, the default of some releases would lose a machine
     let fleet = fleet.conf("agent_ttl=30s");
     let count = MACHINES.len();
@@ -35,7 +35,7 @@ pub(super) fn boot(lab: Lab, fleet: Fleet) -> Result<Cluster> {
 }
 
 /// As [`play_all`], on a cluster from [`boot`]. `name` is for the log.
-pub(super) fn play_on(
+pub(crate) fn play_on(
     cluster: &Cluster,
     name: &str,
     scripts: &[&Script],

@@ -12,16 +12,16 @@ const VARYING: [&str; 10] = [
 ];
 
 /// The result of a command.
-pub(super) struct Outcome {
-    pub(super) code: Option<i32>,
-    pub(super) stdout: String,
+pub(crate) struct Outcome {
+    pub(crate) code: Option<i32>,
+    pub(crate) stdout: String,
     /// For people; it is not compared.
-    pub(super) stderr: String,
+    pub(crate) stderr: String,
 }
 
 impl Outcome {
     /// Whether the exit code and the output are those of `earlier`. JSON may have further fields.
-    pub(super) fn continues(&self, earlier: &Outcome) -> bool {
+    pub(crate) fn continues(&self, earlier: &Outcome) -> bool {
         let is_same_json = || {
             let values = json(&self.stdout).zip(json(&earlier.stdout));
             values.is_some_and(|(now, earlier)| lost(&now, &earlier, "").is_empty())
@@ -30,14 +30,14 @@ impl Outcome {
     }
 
     /// Names the values of JSON that `earlier` had and this result lacks, a line each.
-    pub(super) fn lost_values(&self, earlier: &Outcome) -> String {
+    pub(crate) fn lost_values(&self, earlier: &Outcome) -> String {
         let values = json(&self.stdout).zip(json(&earlier.stdout));
         let lost = values.map(|(now, earlier)| lost(&now, &earlier, ""));
         String::from_iter(lost.into_iter().flatten().map(|line| line + "\n"))
     }
 
     /// Whether the exit code is that of `earlier`, and the output has all its lines.
-    pub(super) fn has_lines_of(&self, earlier: &Outcome) -> bool {
+    pub(crate) fn has_lines_of(&self, earlier: &Outcome) -> bool {
         let lines = BTreeSet::from_iter(self.stdout.lines());
         self.code == earlier.code && earlier.stdout.lines().all(|it| lines.contains(it))
     }

@@ -8,28 +8,28 @@ use integration::Version;
 use super::results::Outcome;
 
 /// The directory of the scripts.
-pub(super) fn directory() -> PathBuf {
+pub(crate) fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility")
 }
 
-pub(super) struct Script {
-    pub(super) name: String,
+pub(crate) struct Script {
+    pub(crate) name: String,
     /// The first release that has its commands, as an index of [`Version::RELEASED`].
     since: usize,
-    pub(super) steps: Vec<Step>,
+    pub(crate) steps: Vec<Step>,
 }
 
-pub(super) struct Step {
+pub(crate) struct Step {
     /// The file and the line.
-    pub(super) place: String,
-    pub(super) action: Action,
+    pub(crate) place: String,
+    pub(crate) action: Action,
     /// The command, the content of the file, or the number of the release.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// The released versions that have given another result.
     differences: Vec<String>,
 }
 
-pub(super) enum Action {
+pub(crate) enum Action {
     /// Writes the file at this path.
     Write(String),
     /// Runs a command that must succeed on the machine with this index.
@@ -43,7 +43,7 @@ pub(super) enum Action {
 }
 
 /// What may change in the output of a command.
-pub(super) enum Comparison {
+pub(crate) enum Comparison {
     /// JSON may gain fields.
     Same,
     /// The output may gain lines, and change their order.
@@ -52,7 +52,7 @@ pub(super) enum Comparison {
 
 impl Step {
     /// Whether a program that was written for the `earlier` result can do with the present one.
-    pub(super) fn accepts(&self, present: &Outcome, earlier: &Outcome) -> bool {
+    pub(crate) fn accepts(&self, present: &Outcome, earlier: &Outcome) -> bool {
         match self.action {
             Action::Compare(Comparison::MoreLines) => present.has_lines_of(earlier),
             _ => present.continues(earlier),
@@ -66,7 +66,7 @@ impl Step {
 
 impl Script {
     /// Reads all scripts of a directory, or the one that `SCRIPT` names.
-    pub(super) fn read_all(directory: &Path) -> Result<Vec<Script>> {
+    pub(crate) fn read_all(directory: &Path) -> Result<Vec<Script>> {
         let selected = std::env::var("SCRIPT").ok();
         let mut scripts = Vec::new();
         for entry in directory.read_dir()? {
@@ -88,13 +88,13 @@ impl Script {
     }
 
     /// Whether a release has the commands of this script.
-    pub(super) fn is_for(&self, version: Version) -> bool {
+    pub(crate) fn is_for(&self, version: Version) -> bool {
         Version::RELEASED[self.since..].contains(&version)
     }
 
     /// Describes each result that differs from that of a release without a `differs` line, and each
     /// such line without a difference.
-    pub(super) fn problems(
+    pub(crate) fn problems(
         &self,
         present: &[Outcome],
         earlier: &[Outcome],
@@ -115,12 +115,12 @@ impl Script {
         problems.collect()
     }
 
-    pub(super) fn compared_steps(&self) -> impl Iterator<Item = &Step> {
+    pub(crate) fn compared_steps(&self) -> impl Iterator<Item = &Step> {
         let steps = self.steps.iter();
         steps.filter(|step| matches!(step.action, Action::Compare(_)))
     }
 
-    pub(super) fn parse(name: &str, text: &str) -> Result<Script> {
+    pub(crate) fn parse(name: &str, text: &str) -> Result<Script> {
         let mut script = Script {
             name: name.to_owned(),
             since: 0,

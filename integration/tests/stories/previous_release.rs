@@ -6,12 +6,12 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::{Fleet, Lab, Version};
 
-use super::player::{boot, play_on};
-use super::results::Outcome;
-use super::script::{self, Script};
+use crate::compatibility::player::{boot, play_on};
+use crate::compatibility::results::Outcome;
+use crate::compatibility::script::{self, Script};
 use crate::container_engine::import_image;
 
-const SITE: &str = include_str!("../../../compatibility/behavior/site.py");
+const SITE: &str = include_str!("../../compatibility/behavior/site.py");
 
 fn play(name: &str, fleet: Fleet, scripts: &[&Script]) -> Result<Vec<Vec<Outcome>>> {
     let cluster = boot(Lab::unique(name)?.with_docker()?, fleet)?;

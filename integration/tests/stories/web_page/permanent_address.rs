@@ -82,7 +82,7 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
     let forget = "sed -i /^web_url/d /etc/fleet/fleet.conf && systemctl restart fleet";
     m2.read(["sh", "-c", forget])?;
     wait_for_text(&["10.99.0.12 does not serve the web UI"], status)?;
-    let unit = format!("{SLEEP}[X-Fleet]\nPort=8080\nDomain=fleet.example.com\n");
+    let unit = format!("{SLEEP}[X-Fleet]\nPort=http:auto\nDomain=fleet.example.com\n");
     cluster.start("blog.service", &unit)?;
     wait_for_text(&["the web UI answers in place of the units"], status).map(drop)
 }

@@ -16,6 +16,11 @@ const STUB: Difference = (
     "even if they are on the loopback interface",
 );
 
+const OWNER: Difference = (
+    "variable FLEET_CONTAINER_OWNER=",
+    "the variable `FLEET_CONTAINER_OWNER`",
+);
+
 const CREATE_IMAGE: &str = "mkdir -p /var/lib/image/bin /var/lib/image/tmp /var/lib/image/srv/twin
     cd /var/lib/image; chmod 1777 tmp; cp -r /srv/probe srv
     for name in $(busybox --list); do ln -s /srv/probe/busybox bin/$name; done
@@ -64,7 +69,7 @@ impl Twins {
             "ExecStart=\nExecStart=podman run --rm --init -v /srv/twin:/srv/twin localhost/probe \
              sh -c '{PROBE} %N; exec sleep 9999'\n[X-Fleet]\nFiles=data"
         );
-        subjects.push(Subject::service("starts-container", &run).with(&[STUB]));
+        subjects.push(Subject::service("starts-container", &run).with(&[STUB, OWNER]));
         self.compare(&subjects, &[])
     }
 

@@ -186,11 +186,12 @@ fn address_is_removed_before_a_long_lease_ends() -> Result<()> {
         let witness = crate::addresses::Witness::start(cluster, "10.99.200.50")?;
         witness.wait_for_owner("m2")?;
         m2.freeze("fleetd")?;
+        crate::support::wait_until_moved(cluster, "front.service", "m2")?;
+        // only now is the grant final: the lease service extends it for a stalled fleetd
         let grant = m2.read_file("/run/fleet/addresses/10.99.200.50")?;
         let until = &serde_json::from_slice::<serde_json::Value>(&grant)?["until"];
         let part = |name: &str| until[name].as_f64().unwrap_or_default();
         let until = part("secs") + part("nanos") / 1e9;
-        crate::support::wait_until_moved(cluster, "front.service", "m2")?;
         witness.wait_for_owner("m1")?;
         let owners = witness.owners()?;
         let is_on_time = |(time, _): &(f64, _)| (until - 2.0..until).contains(time);

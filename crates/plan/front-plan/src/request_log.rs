@@ -165,6 +165,7 @@ impl Reader {
                 server_errors: counts.server_errors,
                 abandoned: requests * u64::from(is_slow && has_client_left),
                 redirects: requests * u64::from(is_redirect(line.status)),
+                failed_visits: 0,
             },
         })
     }

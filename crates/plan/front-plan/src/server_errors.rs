@@ -2,7 +2,7 @@
 //!
 //! The counts prove nothing, because any client can ask for a broken path a thousand times. They only
 //! make the front *visit* the domain: it requests the domain's own URL. Two failed visits in a row are a
-//! fault. A site that answers its requests gets no visits.
+//! fault. A site that answers its requests gets no visits, unless one that `apply` has asked for fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
@@ -25,13 +25,15 @@ const UNCONFIRMED_TIME: Duration = Duration::from_secs(120);
 const MIN_UNCONFIRMED_ERRORS: u64 = 3;
 
 /// The requests for a domain in one round.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Recent {
     pub(crate) requests: u64,
     pub(crate) server_errors: u64,
     /// The slow requests whose client has left without a response.
     pub(crate) abandoned: u64,
     pub(crate) redirects: u64,
+    /// The visits that a client has asked for, and that have failed.
+    pub(crate) failed_visits: u64,
 }
 
 impl Recent {
@@ -39,7 +41,8 @@ impl Recent {
     fn is_suspicious(&self) -> bool {
         let failures = self.server_errors + self.abandoned;
         let may_loop = self.redirects > MAX_REDIRECTS && self.redirects * 2 > self.requests;
-        may_loop || (failures > 0 && failures * 2 + self.redirects >= self.requests)
+        let mostly_fails = failures > 0 && failures * 2 + self.redirects >= self.requests;
+        self.failed_visits > 0 || may_loop || mostly_fails
     }
 
     fn has_many_errors(&self) -> bool {
@@ -53,6 +56,7 @@ impl AddAssign for Recent {
         self.server_errors += other.server_errors;
         self.abandoned += other.abandoned;
         self.redirects += other.redirects;
+        self.failed_visits += other.failed_visits;
     }
 }
 
@@ -171,6 +175,7 @@ mod tests {
                 server_errors,
                 abandoned,
                 redirects,
+                ..Recent::default()
             };
             recent.is_suspicious()
         };

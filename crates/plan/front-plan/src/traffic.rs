@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_types::v2::{RequestCounts, Sample, Traffic};
+use api_types::v2::{RequestCounts, Sample, Traffic, Visit};
 use model::domain::Domain;
 use percent_encoding::percent_decode_str;
 
@@ -87,6 +87,15 @@ impl Counter {
         }
     }
 
+    /// Counts a visit that a client has asked for. Its lines in the log may be few among those of the
+    /// previous version of the site.
+    pub fn count_visit(&mut self, domain: &Domain, visit: Visit) {
+        let mut of_host = self.hosts.get_mut(domain.host()).into_iter().flatten();
+        if let Some(counted) = of_host.find(|it| it.domain == *domain) {
+            counted.recent.failed_visits += u64::from(visit.is_failure());
+        }
+    }
+
     /// Finds the domain of a request. As in Caddy, the port and the case do not matter.
     fn find(&mut self, target: &Target<'_>) -> Option<&mut Counted> {
         let host = target.host.split(':').next()?.to_ascii_lowercase();
@@ -104,7 +113,7 @@ impl Counter {
     /// Returns the domains that have had requests since the previous call.
     pub fn take_recent(&mut self) -> BTreeMap<Domain, Recent> {
         let all = self.hosts.values_mut().flatten();
-        all.filter(|it| it.recent.requests > 0)
+        all.filter(|it| it.recent != Recent::default())
             .map(|it| (it.domain.clone(), std::mem::take(&mut it.recent)))
             .collect()
     }
@@ -163,6 +172,7 @@ fn matched_path(uri: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server_errors::Suspects;
 
     const SHOP: &str = "https://shop.test";
 
@@ -195,6 +205,22 @@ mod tests {
                 .totals()
                 .map(|(_, it)| [it.requests, it.server_errors, it.slow]),
         )
+    }
+
+    #[test]
+    fn one_failed_visit_outweighs_the_requests_that_worked() {
+        let shop = Vec::from_iter(Domain::parse(SHOP));
+        for (too_many_redirects, expected) in [(true, &shop[..]), (false, &[])] {
+            let mut counter = counter(0);
+            (0..20).for_each(|time| request(&mut counter, time, "shop.test/", 200, 1));
+            let visit = Visit {
+                status: Some(302),
+                too_many_redirects,
+            };
+            counter.count_visit(&shop[0], visit);
+            let due = Suspects::default().to_visit(&counter.take_recent());
+            assert_eq!(Vec::from_iter(due), expected);
+        }
     }
 
     #[test]

@@ -64,7 +64,9 @@ impl Monitor {
     pub async fn visit(&self, urls: Vec<String>, limit: Duration) -> BTreeMap<String, Visit> {
         let sites = self.0.lock().sites.clone();
         let visit = async |url: String| {
-            let visit = visit(sites.as_ref()?, &Domain::parse(&url)?, limit).await?;
+            let domain = Domain::parse(&url)?;
+            let visit = visit(sites.as_ref()?, &domain, limit).await?;
+            self.0.lock().counter.count_visit(&domain, visit);
             Some((url, visit))
         };
         join_all(urls.into_iter().map(visit))

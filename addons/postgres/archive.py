@@ -42,6 +42,7 @@ HOUR = 3600
 # The timer looks once an hour.
 BACKUP_DUE, BACKUP_OVERDUE = 23.5 * HOUR, 30 * HOUR
 ARCHIVE_OVERDUE = 120
+LOCK_IS_HELD, LOCK_PATIENCE = "ERROR: [050]", 30
 FAILURE = RUNTIME / "failure"
 OLDEST_UNSENT = """SELECT extract(epoch FROM now() - min(modification))::int
     FROM pg_ls_archive_statusdir() WHERE name ~ 'ready$'"""
@@ -118,12 +119,27 @@ def describe_damage(kept: list[Document]) -> str | None:
     )
 
 
+def create_stanza(options: list[str]) -> None:
+    """Waits for the lock that each push of WAL holds, even one that fails without the stanza."""
+    deadline = time.monotonic() + LOCK_PATIENCE
+    while True:
+        try:
+            run(*PGBACKREST, *options, "stanza-create")
+        except Failure as error:
+            if LOCK_IS_HELD not in str(error) or time.monotonic() > deadline:
+                raise
+            time.sleep(0.5)
+        else:
+            return
+
+
 def back_up(is_forced: bool) -> str | None:
     """Returns the damage that a new restore test has found in earlier files."""
     primary = production()
     options, stanza = options_for(primary), f"--stanza={stanza_of(primary)}"
-    run(*PGBACKREST, *options, "stanza-create")
     last = backups(stanza)[-1:]
+    if not last:
+        create_stanza(options)
     if is_forced or not last or age(last[0]) > BACKUP_DUE:
         run(*PGBACKREST, *options, "--type=full", "backup")
     backup = backups(stanza)[-1]

@@ -9,6 +9,11 @@ use crate::support::{edit, ensure_failed_with, fleet, guide, run_story, shell, s
 
 const ADD_GRACE: &str = "INSERT INTO people (name) VALUES ('Grace')";
 
+/// Holds the lock that pgBackRest takes for each WAL segment, for as long as the command runs.
+const BACKUP_DURING_A_PUSH: &str = "fleetctl exec shop-pg-archive sh -ec '
+    stanza=$(ls $STATE_DIRECTORY/repository/archive)
+    flock -o $RUNTIME_DIRECTORY/lock/$stanza-archive-1.lock archive backup --if-due'";
+
 fn declare(shop: &Application<'_>, version: &str) -> Result<()> {
     (shop.cluster).write_unit(&shop.file("postgres-version"), version)
 }
@@ -94,6 +99,7 @@ fn an_upgrade_is_reverted_after_failures() -> Result<()> {
     let shop = Application::convert(cluster, "shop", "fleetctl convert . --postgres-ha")?;
     declare(&shop, "15")?;
     shop.apply_and_fill()?;
+    shell(cluster, "m1", BACKUP_DURING_A_PUSH)?;
     let (primary, outdated) = (shop.lead_from("m2")?, cluster.machine("m3")?);
     cluster.fleetctl("move shop-pg-archive m1")?;
     outdated.kill()?;

@@ -2,6 +2,8 @@
 # if fleetctl refuses the case, and otherwise prints the unit.
 set=$1 unit=$2 file=$1/$3
 shift 3
+# A case may ship the directories above its own, as with Project=../.., so those hold no other case.
+mkdir -p $set.project/deploy && cd $set.project/deploy || return
 mkdir -p $set/credentials $set/static
 touch $set/web.toml $set/static/index.html
 printf '%s\n' "$@" | sed "s/FIRST/$FIRST/" >$file

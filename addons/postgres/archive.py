@@ -35,6 +35,7 @@ from postgres import (
     say,
     version_in,
     version_of,
+    wait_until,
 )
 from recovery import archive_until_now, start_copy
 
@@ -119,18 +120,15 @@ def describe_damage(kept: list[Document]) -> str | None:
     )
 
 
-def create_stanza(options: list[str]) -> None:
-    """Waits for the lock that each push of WAL holds, even one that fails without the stanza."""
-    deadline = time.monotonic() + LOCK_PATIENCE
-    while True:
-        try:
-            run(*PGBACKREST, *options, "stanza-create")
-        except Failure as error:
-            if LOCK_IS_HELD not in str(error) or time.monotonic() > deadline:
-                raise
-            time.sleep(0.5)
-        else:
-            return
+def try_create_stanza(options: list[str]) -> bool:
+    """It needs the lock that each push of WAL holds, even one that fails without the stanza."""
+    try:
+        run(*PGBACKREST, *options, "stanza-create")
+    except Failure as error:
+        if LOCK_IS_HELD not in str(error):
+            raise
+        return False
+    return True
 
 
 def back_up(is_forced: bool) -> str | None:
@@ -139,7 +137,8 @@ def back_up(is_forced: bool) -> str | None:
     options, stanza = options_for(primary), f"--stanza={stanza_of(primary)}"
     last = backups(stanza)[-1:]
     if not last:
-        create_stanza(options)
+        problem = f"pgBackRest cannot get its lock in {RUNTIME}/lock"
+        wait_until(lambda: try_create_stanza(options), LOCK_PATIENCE, problem, pause=0.5)
     if is_forced or not last or age(last[0]) > BACKUP_DUE:
         run(*PGBACKREST, *options, "--type=full", "backup")
     backup = backups(stanza)[-1]

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -56,6 +57,16 @@ def run(*line: str | Path, **options: Any) -> str:
     if ended.returncode:
         raise Failure(f"{Path(line[0]).name}: {ended.stderr or ended.stdout}")
     return str(ended.stdout)
+
+
+def wait_until(
+    condition: Callable[[], object], seconds: float, problem: str, pause: float = 0.2
+) -> None:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            raise Failure(problem)
+        time.sleep(pause)
 
 
 def installed() -> list[int]:

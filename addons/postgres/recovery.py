@@ -12,7 +12,7 @@ from pathlib import Path
 
 from backrest import PGBACKREST
 from decide import Document, Failure
-from postgres import Connection, connect, programs, query, run, state_of, version_in
+from postgres import Connection, connect, programs, query, run, state_of, version_in, wait_until
 
 Server = subprocess.Popen[bytes]
 
@@ -47,11 +47,11 @@ def archive_until_now(primary: Connection) -> tuple[datetime, str]:
     query(primary, "SELECT txid_current()")
     [[segment]] = query(primary, "SELECT pg_walfile_name(pg_switch_wal() - 1)")
     waiting = "SELECT 1 FROM pg_ls_archive_statusdir() WHERE name = %s"
-    deadline = time.monotonic() + ARCHIVE_PATIENCE
-    while query(primary, waiting, f"{segment}.ready"):
-        if time.monotonic() > deadline:
-            raise Failure("the primary does not archive its WAL")
-        time.sleep(0.2)
+    wait_until(
+        lambda: not query(primary, waiting, f"{segment}.ready"),
+        ARCHIVE_PATIENCE,
+        "the primary does not archive its WAL",
+    )
     return now, segment
 
 

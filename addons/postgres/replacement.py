@@ -15,7 +15,7 @@ import psycopg2
 
 from decide import Failure
 from loading import LOADER
-from postgres import Connection, column, production, query, say
+from postgres import Connection, column, production, query, say, wait_until
 
 INCOMING = "fleet_incoming_"
 REPLACED = re.compile(r"_before_\d{8}_\d{6}$")
@@ -60,13 +60,11 @@ def standbys(primary: Connection) -> list[str]:
 
 def disconnect_readers(standby: str, former: list[str]) -> None:
     """A standby replays a rename without waiting for its clients, which would read old data for ever."""
-    deadline = time.monotonic() + STANDBY_PATIENCE
     try:
         with closing(production("template1", standby)) as server:
-            while not set(former) <= set(column(server, ALL)):
-                if time.monotonic() > deadline:
-                    raise Failure("it is behind")
-                time.sleep(0.2)
+            wait_until(
+                lambda: set(former) <= set(column(server, ALL)), STANDBY_PATIENCE, "it is behind"
+            )
             query(server, DISCONNECT, former)
     except (Failure, psycopg2.Error) as error:
         cause = str(error).split("\n")[0]

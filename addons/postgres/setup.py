@@ -15,7 +15,7 @@ from decide.configuration import OWN
 from decide.health import is_running
 from decide.versions import to_upgrade
 from member import PREFIX, PRIMARY, PRIMARY_HOST, UNIT, ask, get, members
-from postgres import DECLARED, column, main, production, query, run, say, version_of
+from postgres import DECLARED, column, main, production, query, run, say, version_of, wait_until
 
 # Patroni's defaults for the limits that no standby may have below those of its primary.
 LIMITS = {
@@ -31,12 +31,9 @@ MAX_RESTARTS = 10
 START_PATIENCE = 20
 
 
-def wait_until(condition: Callable[[], object], what: str, seconds: float) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise Failure(f'no {what} after {seconds:.0f} s; see "fleetctl why {UNIT}"')
-        time.sleep(1)
+def expect(condition: Callable[[], object], what: str, seconds: float) -> None:
+    problem = f'no {what} after {seconds:.0f} s; see "fleetctl why {UNIT}"'
+    wait_until(condition, seconds, problem, pause=1)
 
 
 def leader() -> str:
@@ -69,9 +66,9 @@ def upgrade(version: int) -> None:
     def is_upgraded() -> bool:
         return bool(get("/patroni", PRIMARY_HOST).get("server_version", 0) // 10000 == version)
 
-    wait_until(is_upgraded, f"primary with PostgreSQL {version}", 300)
+    expect(is_upgraded, f"primary with PostgreSQL {version}", 300)
     say(f"The primary runs PostgreSQL {version}. Commits wait until a standby has copied it.")
-    wait_until(has_standby, "synchronous standby", 24 * 3600)
+    expect(has_standby, "synchronous standby", 24 * 3600)
 
 
 def statuses() -> list[tuple[Document, Document]]:
@@ -116,7 +113,7 @@ def restart_for_settings() -> None:
         if status != 200:
             raise Failure(f"cannot restart {member['name']} for its new settings: {text}")
         say(f"Restarted {member['name']} for its new settings")
-        wait_until(has_standby, "synchronous standby", 300)
+        expect(has_standby, "synchronous standby", 300)
     raise Failure(f'the settings do not take effect; see "fleetctl journal {UNIT}"')
 
 
@@ -139,7 +136,7 @@ def refuse_empty_successor() -> None:
 
 
 def set_up() -> None:
-    wait_until(has_standby, "primary with a synchronous standby", 300)
+    expect(has_standby, "primary with a synchronous standby", 300)
     state = get("/config", PRIMARY_HOST).get(OWN, {})
     if version := to_upgrade(version_of(production()), DECLARED, state):
         upgrade(version)

@@ -24,6 +24,8 @@ DATA = STATE / "data"
 # Patroni merges the YAML files of RUNTIME. While it has TAG, it does not lead; REASON says why.
 CONFIGURATION, ADDRESS, TAG = (RUNTIME / f"{name}.yml" for name in ("patroni", "address", "tag"))
 REASON = RUNTIME / "reason"
+# start.py writes it last. A member of 1.6.0 has the other files too, but watches itself.
+WATCHED = RUNTIME / "watched"
 UPGRADE_LOCK = RUNTIME / "upgrade.lock"
 EXEC = f"fleetctl exec --machine {NAME} {UNIT}"
 JOURNAL = f'"fleetctl journal {UNIT}"'

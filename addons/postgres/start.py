@@ -25,6 +25,7 @@ from member import (
     RUNTIME,
     STATE,
     TAG,
+    WATCHED,
     accepts_connections,
 )
 from postgres import DECLARED, HERE, installed, main, programs, say
@@ -85,6 +86,7 @@ def start() -> None:
     # For push-wal and fetch-wal. Patroni hides its own variables from PostgreSQL.
     os.environ["SUPERUSER_PASSWORD"] = os.environ["PATRONI_SUPERUSER_PASSWORD"]
     os.environ.update(STANZA=backrest.STANZA, PROGRAMS=str(own))
+    WATCHED.touch()
     os.execv(HERE / "bin/patroni", ["patroni", str(RUNTIME)])
 
 

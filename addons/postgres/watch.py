@@ -45,6 +45,7 @@ from member import (
     STATE,
     TAG,
     UPGRADE_LOCK,
+    WATCHED,
     ask,
     get,
     members,
@@ -248,7 +249,7 @@ def repeat(task: Callable[[], None], pause: float) -> None:
     reported = None
     while True:
         try:
-            if ADDRESS.exists():
+            if WATCHED.exists():
                 task()
             reported = None
         except (Failure, OSError, psycopg2.Error) as error:

@@ -71,7 +71,8 @@ fn an_admin_renews_their_login_and_signs_in_through_each_front() -> Result<()> {
         front::get(lab, m1, URL).is_err(),
         "a stranger gets the overview"
     );
-    let sign_in = format!("-d enter -H Origin:{URL} -c cookies {}", link.trim());
+    // the form has no fields, so its body is empty
+    let sign_in = format!("-d @/dev/null -H Origin:{URL} -c cookies {}", link.trim());
     front::get(lab, m1, &sign_in)?;
     let overview = || front::get(lab, m2, &format!("-b cookies {URL}"));
     wait_for_text(&["alice"], overview)?;

@@ -34,6 +34,7 @@ mod restic;
 mod rsync;
 mod send;
 mod snapshots;
+mod source;
 mod subvolumes;
 mod writing;
 

@@ -23,6 +23,7 @@ use os::command;
 use super::command::{
     copy_locally, create_directory, output, remove, rename, require_space, run, sync,
 };
+use super::source::Source;
 use crate::files::space;
 use crate::images::{self, DIRECTORY};
 
@@ -261,15 +262,7 @@ impl Pool {
 
     /// Reads a read-only subvolume through, so that btrfs compares all its checksums.
     pub(super) fn verify(&self, name: &str) -> Result<()> {
-        run!(
-            "btrfs",
-            "--quiet",
-            "send",
-            "-f",
-            "/dev/null",
-            self.path(name)
-        )
-        .map(drop)
+        Source::reserve(self.path(name))?.verify()
     }
 
     /// Whether a read-only subvolume is damaged. It is read only if btrfs has counted an error.

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use model::MachineId;
 use model::volume::{State, VolumeName};
-use os::command;
 use os::program::Run;
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
@@ -26,6 +25,7 @@ use super::connect;
 use super::owners::Owners;
 use super::pool::{LIVE, Pool};
 use super::snapshots::Snapshot;
+use super::source::Source;
 use super::{Report, read_line, report, write_line};
 use crate::place::Volume;
 use crate::unix_time;
@@ -89,6 +89,7 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
         send_snapshot(
             &pool,
             newest,
+            Source::reserve(pool.path(&newest.path()))?,
             Form {
                 parent,
                 ..Form::default()
@@ -126,13 +127,14 @@ pub(super) fn follow(
         with_holes: takes_holes && knows_holes(),
         theirs,
         unchanged_at: None,
+        busy: None,
     };
     loop {
         let started = Instant::now();
         if let Err(error) = sender.round(&mut output) {
             return write_line(&mut output, &Message::Failed(format!("{error:#}")));
         }
-        if pass == Pass::Final {
+        if pass == Pass::Final && sender.busy.is_none() {
             return Ok(());
         }
         std::thread::sleep(INTERVAL.saturating_sub(started.elapsed()));
@@ -191,6 +193,8 @@ struct Sender<'a> {
     /// The last flush after which the newest snapshot still had all writes. While further flushes
     /// equal it, a round need not compare `live` with that snapshot.
     unchanged_at: Option<Flush>,
+    /// The snapshot that the last round could not send, because a slow replica was getting it.
+    busy: Option<Snapshot>,
 }
 
 #[derive(PartialEq)]
@@ -242,9 +246,15 @@ impl Sender<'_> {
             return write_line(output, &Message::Unchanged(snapshot));
         }
         let checked = Instant::now();
+        let path = self.pool.path(&snapshot.path());
+        let Some(source) = Source::reserve_within(path, INTERVAL)? else {
+            self.busy = Some(snapshot);
+            return Ok(());
+        };
         send_snapshot(
             &self.pool,
             snapshot,
+            source,
             Form {
                 parent,
                 has_diverged,
@@ -285,9 +295,20 @@ impl Sender<'_> {
     }
 
     /// Returns the snapshot for this round. That is the newest existing one if it was just taken
-    /// for another replica, or if the volume has not changed since. Otherwise a new one is taken.
+    /// for another replica, or if the volume has not changed since. Otherwise a new one is taken, and
+    /// also if a slow replica occupies the newest.
     fn latest(&mut self) -> Result<Latest> {
+        let busy = self.busy.take();
         if let Some(last) = newest_of_generation(&self.pool, self.held)? {
+            // a full image has no room for another snapshot, so its replicas wait for each other
+            if busy == Some(last)
+                && let Ok(snapshot) = self.take_snapshot()
+            {
+                return Ok(Latest {
+                    snapshot,
+                    has_all_writes: false,
+                });
+            }
             let is_fresh = unix_time()
                 .checked_sub(self.pool.complete_until(last))
                 .is_some_and(|age| age < SHARED_FOR);
@@ -344,6 +365,7 @@ struct Form {
 fn send_snapshot(
     pool: &Pool,
     snapshot: Snapshot,
+    source: Source,
     Form {
         parent,
         has_diverged,
@@ -357,7 +379,7 @@ fn send_snapshot(
     if !is_incremental {
         // verify the data before a full copy, because the replica may delete its own state to make
         // room
-        pool.verify(&snapshot.path()).context(DAMAGED)?;
+        source.verify().context(DAMAGED)?;
     }
     write_line(
         output,
@@ -368,12 +390,12 @@ fn send_snapshot(
             owners: pool.note(snapshot).owners,
         },
     )?;
-    let mut send = command!("btrfs", "--quiet", "send");
+    let mut send = source.send()?;
     send.args(with_holes.then_some("--proto=2"));
     if let Some(parent) = parent {
         send.arg("-p").arg(pool.path(&parent.path()));
     }
-    let process = send.arg(pool.path(&snapshot.path())).start_blocking();
+    let process = send.start_blocking();
     let sent = process.map_err(Into::into).and_then(|mut process| {
         let mut stream = process.child.stdout.take().context("no pipe")?;
         let mut chunk = vec![0; LENGTH_BYTES + MAX_CHUNK_BYTES];
@@ -383,6 +405,8 @@ fn send_snapshot(
         }
         finish(process, 0).map(drop)
     });
+    // release the snapshot before the next write, which may wait for the replica
+    drop((send, source));
     output.write_all(&[0; LENGTH_BYTES])?;
     sent
 }

@@ -221,3 +221,25 @@ fn the_replicas_of_an_idle_volume_repair_their_images() -> Result<()> {
         wait_for_files(cluster, "first").map(drop)
     })
 }
+
+/// flock takes the place of a `btrfs send` to a replica that does not read.
+#[test]
+fn a_snapshot_is_sent_to_one_replica_at_a_time() -> Result<()> {
+    const OCCUPY: &str = "sync; cd /var/lib/fleet-volumes/*/snapshots
+        for it in *; do systemd-run -q -p Type=notify -p NotifyAccess=all \
+            flock $PWD/$it sh -c 'systemd-notify --ready; sleep infinity'; done; ls";
+    const RECEIVED: &str =
+        "cd /var/lib/fleet-volumes; ls *.img >&2; cd */snapshots; dirname */first; ls */first >&2";
+    run_story("volume-busy", 3, Backing::EmbeddedStore, |cluster| {
+        start(cluster, &unit("", ""))?;
+        write(cluster, "m2", "first", &["m1", "m3"])?;
+        let occupied = shell(cluster, "m2", OCCUPY)?;
+        shell(cluster, "m1", "rm /var/lib/fleet-volumes/*.img")?;
+        let received = wait_for_text(&[], || shell(cluster, "m1", RECEIVED))?;
+        ensure!(
+            received.lines().all(|name| !occupied.contains(name)),
+            "{received} is one of {occupied}"
+        );
+        cluster.wait_for_replicas("db").map(drop)
+    })
+}

@@ -1,6 +1,8 @@
 //! Clusters in which earlier releases and this one run side by side, as during an upgrade of one
 //! machine after the other, and back.
 
+mod replicas;
+
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};

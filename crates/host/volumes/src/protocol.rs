@@ -31,6 +31,8 @@ pub enum Session {
     },
     /// To copy the newest snapshot that the other machine has of this generation of a volume.
     Replica(VolumeName, u64),
+    /// To get the digest of the snapshot with this generation and number, in JSON.
+    Digest(VolumeName, u64, u64),
     /// To use the backups that the other machine keeps, with SFTP.
     Backups,
     /// To write these backups to the disk.

@@ -111,6 +111,9 @@ impl Volumes {
                 let task = Task::SendReplica(self.ledger.volume(&name), generation);
                 serve_with(&task, input).await
             }
+            Session::Digest(name, generation, number) => {
+                serve_with(&Task::SendDigest(name, generation, number), input).await
+            }
             Session::Backups => serve_with(&Task::KeepBackups, input).await,
             Session::SyncBackups => serve_with(&Task::SyncBackups, input).await,
             Session::FindBackup(unit) => {

@@ -17,12 +17,16 @@
 //! | `pool` | the image with btrfs that contains a replicated volume |
 //! | `snapshots`, `subvolumes` | the snapshots in that image; the subvolumes of programs |
 //! | `send`, `receive` | both ends of a session for snapshots |
+//! | `source` | keeps two senders away from one snapshot |
+//! | `compare`, `digest` | finds a replica that differs from its holder's data |
 //! | `restic`, `backup` | a repository; makes and restores backups |
 //! | `freeze` | holds the processes of units while their files are read |
 
 mod backup;
 mod command;
+mod compare;
 mod connect;
+mod digest;
 mod directory;
 mod freeze;
 mod old;
@@ -46,7 +50,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use model::MachineId;
-use model::volume::{Closing, OldDirectory, OldKind, OtherWriter, Replica, State};
+use model::volume::{Closing, OldDirectory, OldKind, OtherWriter, Replica, State, VolumeName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use volume_plan::{Claim, Pass, Pull, Source};
@@ -91,6 +95,8 @@ pub(crate) enum Task {
     },
     /// Serves a session: lets a machine copy this machine's replica, up to this generation.
     SendReplica(Volume, u64),
+    /// Serves a session: tells a machine the digest of the snapshot with this generation and number.
+    SendDigest(VolumeName, u64, u64),
     /// Serves a session: lets a machine use the backups on this one.
     KeepBackups,
     /// Serves a session: writes these backups to the disk.
@@ -152,6 +158,10 @@ pub(crate) enum Report {
     Obstructed,
     /// The replica is as recent as the holder could make it.
     CaughtUp,
+    /// The same, but the replica is being compared with the holder's data. A move waits for that.
+    Comparing,
+    /// Why that comparison has to wait.
+    NotCompared(String),
     /// A directory is ready for a claim.
     Prepared(Source),
     /// These processes write to a volume outside of its units.
@@ -242,6 +252,9 @@ impl Task {
                 }
             }
             Task::SendReplica(volume, generation) => send::replica(&volume.name, generation),
+            Task::SendDigest(volume, generation, number) => {
+                compare::send_digest(&volume, snapshots::Snapshot { generation, number })
+            }
             Task::KeepBackups => restic::keep_backups(),
             Task::SyncBackups => restic::sync_backups(),
         }

@@ -67,6 +67,7 @@ struct Published {
 }
 
 struct Running {
+    volume: VolumeName,
     pull: Pull,
     news: mpsc::Receiver<Result<News>>,
     /// Whether a snapshot has begun to arrive in this pull.
@@ -164,6 +165,7 @@ impl Pulling {
             .previous_pass
             .filter(|pass| pass.generation == pull.generation)
             .map_or(Duration::ZERO, |pass| pass.began_at);
+        let name = volume.name.clone();
         let task = Task::Change(volume, Change::Pull(pull.clone(), since), history);
         let (sender, news) = mpsc::channel(1);
         let forward = async move {
@@ -178,6 +180,7 @@ impl Pulling {
         };
         let _task = AbortOnDropHandle::new(tokio::spawn(forward));
         self.task = Some(Running {
+            volume: name,
             pull: pull.clone(),
             news,
             is_receiving: false,
@@ -222,7 +225,7 @@ impl Pulling {
             .await
             .unwrap_or_else(|| Err(anyhow::anyhow!("the task has ended")));
         let pull = task.pull.clone();
-        let has_caught_up = matches!(news, Ok(None | Some(Report::CaughtUp)));
+        let has_caught_up = matches!(news, Ok(None | Some(Report::CaughtUp | Report::Comparing)));
 
         match news {
             Ok(Some(Report::Progress(text))) => task.progress = Some(text),
@@ -247,6 +250,11 @@ impl Pulling {
             Ok(Some(Report::CaughtUp)) => {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);
                 self.clear_problem();
+            }
+            Ok(Some(Report::Comparing)) => self.clear_problem(),
+            Ok(Some(Report::NotCompared(reason))) => {
+                let volume = &task.volume;
+                tracing::info!(%volume, reason, "cannot compare a replica with its holder yet");
             }
             Ok(Some(_)) => {}
             Ok(None) => {

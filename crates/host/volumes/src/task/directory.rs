@@ -295,6 +295,7 @@ fn make_room(place: &Place) -> Result<()> {
     old::make_room(place, &pool)?;
     let _lock = lock(&place.name)?;
     pool.delete_incomplete_snapshots()?;
+    pool.delete_compared()?;
     if pool.has_abandoned_snapshot()? {
         pool.free_space()?;
     }

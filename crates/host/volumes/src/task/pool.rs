@@ -11,6 +11,7 @@
 //! | `backup-ID` | the content of the latest backup |
 //! | `replaced-TIME` | an earlier `live`, or a snapshot that has diverged |
 //! | `reading`, `diverged`, `part-of-NAME` | temporary: for restic, for new owners, for a nested subvolume |
+//! | `compared-ID` | temporary: see `compare` |
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -36,6 +37,7 @@ pub(super) const BACKUP_PREFIX: &str = "backup-";
 pub(super) const READING: &str = "reading";
 pub(super) const DIVERGED: &str = "diverged";
 pub(super) const PART_PREFIX: &str = "part-of-";
+pub(super) const COMPARED_PREFIX: &str = "compared-";
 
 /// The free bytes with which btrfs can still rename a subvolume.
 const HEADROOM: u64 = 16 << 20;
@@ -51,6 +53,7 @@ const MOUNT_OPTIONS: &str = "noatime,nodiscard,commit=2";
 const MIXED_BELOW: u64 = 2 << 30;
 
 /// A mounted image.
+#[derive(Clone)]
 pub(super) struct Pool {
     root: PathBuf,
     image: PathBuf,
@@ -98,7 +101,7 @@ impl Pool {
         if pool.device().is_none() {
             pool.mount()?;
             // delete temporary subvolumes that a power cut has left; a failure only costs space
-            for prefix in [READING, DIVERGED, PART_PREFIX] {
+            for prefix in [READING, DIVERGED, PART_PREFIX, COMPARED_PREFIX] {
                 pool.names(prefix)?
                     .iter()
                     .for_each(|name| drop(pool.delete(name)));

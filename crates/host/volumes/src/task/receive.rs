@@ -16,6 +16,7 @@ use os::program::Run;
 use volume_plan::{Pass, Pull};
 
 use super::command::{finish, sync};
+use super::compare::{Comparison, Finding};
 use super::connect::{self, Connection};
 use super::old;
 use super::pool::{NEXT, Pool, SNAPSHOTS};
@@ -25,6 +26,9 @@ use super::{Report, read_line, report, write_line};
 use crate::place::Place;
 use crate::protocol::{Reading, Session};
 use crate::{images, unix_time};
+
+const DIFFERS: &str =
+    "its replica differs from the holder's data; it was set aside, and is copied again";
 
 struct Receiver<'a> {
     place: &'a Place,
@@ -105,6 +109,7 @@ impl Receiver<'_> {
         old::make_room(self.place, &self.pool)?;
         let mut sender = self.connect()?;
         write_line(sender.get_mut(), &parents)?;
+        let mut comparison = Comparison::new();
         loop {
             let confirmed = self.round(&mut sender)?;
             self.confirmed = Some(confirmed);
@@ -118,13 +123,52 @@ impl Receiver<'_> {
             self.pool.prune(newest)?;
             let replica = Replica::of(self.pool.state(newest), complete_until);
             report(&Report::Replica(Replica { current, ..replica }))?;
-            if unix_time().saturating_sub(complete_until) < 10 * INTERVAL {
-                report(&Report::CaughtUp)?;
+            let is_recent = unix_time().saturating_sub(complete_until) < 10 * INTERVAL;
+            match self.compare(&mut comparison, confirmed)? {
+                Finding::Pending if is_recent => report(&Report::Comparing)?,
+                _ if is_recent => report(&Report::CaughtUp)?,
+                _ => {}
             }
             if self.pull.pass == Pass::Final {
                 return Ok(());
             }
         }
+    }
+
+    /// Advances the comparison of a replica that is not known to be exact, and acts on its result.
+    fn compare(&mut self, comparison: &mut Comparison, newest: Confirmed) -> Result<Finding> {
+        let mut note = self.pool.note(newest.snapshot);
+        if note.is_exact {
+            return Ok(Finding::Exact);
+        }
+        // units are waiting for a final pass, and for the replica of another machine
+        if self.pull.pass == Pass::Final || self.pull.replica.is_some() {
+            return Ok(Finding::Unknown);
+        }
+        let (volume, holder) = (&self.place.name, &self.pull.from);
+        let finding = comparison.advance(&self.pool, volume, holder, newest.snapshot)?;
+        match finding {
+            Finding::Pending | Finding::Unknown => {}
+            Finding::Exact => {
+                note.is_exact = true;
+                self.pool
+                    .accept(newest.snapshot, &note, newest.complete_until)?;
+            }
+            Finding::Different => {
+                // keep it: after a failover to a damaged replica, the holder has the wrong data
+                old::keep_diverged(self.place, &self.pool, &Lineage::default())?;
+                self.withdraw_replica()?;
+                self.pool.delete_snapshots()?;
+                bail!(DIFFERS);
+            }
+        }
+        Ok(finding)
+    }
+
+    /// Whether a difference to this machine's snapshots would give an exact one.
+    fn is_exact(&self) -> Result<bool> {
+        let newest = self.pool.snapshots()?.pop();
+        Ok(newest.is_some_and(|newest| self.pool.note(newest).is_exact))
     }
 
     /// Handles one round of the sender: stores a new snapshot, or learns that there is none.
@@ -135,7 +179,9 @@ impl Receiver<'_> {
                 is_incremental,
                 has_diverged,
                 owners,
+                is_exact,
             } => {
+                let is_exact = is_exact && (!is_incremental || self.is_exact()?);
                 let state = self.lineage.snapshot(snapshot.generation, snapshot.number);
                 let state = state.context("the snapshot is of another history")?;
                 if has_diverged {
@@ -152,6 +198,7 @@ impl Receiver<'_> {
                 let note = Note {
                     of: state,
                     owners,
+                    is_exact,
                     ..Note::default()
                 };
                 self.pool.accept(snapshot, &note, time).context(Rejected)?;
@@ -216,9 +263,14 @@ impl Receiver<'_> {
         old::keep_diverged(self.place, &self.pool, &lineage.unwrap_or_default())
     }
 
-    fn drop_snapshots(&mut self) -> Result<()> {
+    /// Reports that the machine has no replica, so that no failover relies on it.
+    fn withdraw_replica(&mut self) -> Result<()> {
         self.confirmed = None;
-        report(&Report::Found(Replica::default()))?;
+        report(&Report::Found(Replica::default()))
+    }
+
+    fn drop_snapshots(&mut self) -> Result<()> {
+        self.withdraw_replica()?;
         old::move_out_of_image(self.place)?;
         self.pool.free_space()
     }

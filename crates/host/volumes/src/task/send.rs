@@ -18,7 +18,6 @@ use model::volume::{State, VolumeName};
 use os::program::Run;
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
-use volume_plan::space::Pressure;
 
 use super::command::{finish, lock, run};
 use super::connect;
@@ -65,6 +64,9 @@ pub(super) enum Message {
         has_diverged: bool,
         #[serde(default)]
         owners: Owners,
+        /// Whether the sender's snapshot is exact, and the sender has it for itself.
+        #[serde(default)]
+        is_exact: bool,
     },
     /// The stream was complete. The snapshot has all writes that are older than this.
     End(Duration),
@@ -332,7 +334,7 @@ impl Sender<'_> {
             }
         }
         let snapshot = self.take_snapshot().or_else(|error| {
-            ensure!(self.pool.pressure()? == Pressure::Full, error);
+            ensure!(self.pool.is_full()?, error);
             // free space and try again: the old snapshots may be what fills the image
             self.pool.free_space()?;
             self.take_snapshot().map_err(|_| anyhow!(FULL))
@@ -381,13 +383,15 @@ fn send_snapshot(
         // room
         source.verify().context(DAMAGED)?;
     }
+    let note = pool.note(snapshot);
     write_line(
         output,
         &Message::Begin {
             snapshot,
             is_incremental,
             has_diverged,
-            owners: pool.note(snapshot).owners,
+            owners: note.owners,
+            is_exact: note.is_exact,
         },
     )?;
     let mut send = source.send()?;

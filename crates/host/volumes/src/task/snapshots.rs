@@ -49,6 +49,8 @@ pub(super) struct Note {
     pub(super) owners: Owners,
     /// On the holder: the subvolumes within `live` that [`Pool::capture`] has copied into it.
     pub(super) nested: Nested,
+    /// Whether it is known to equal the holder's snapshot; see [`compare`](super::compare).
+    pub(super) is_exact: bool,
 }
 
 /// The name of a snapshot. A later one is greater.
@@ -172,6 +174,7 @@ impl Pool {
     /// As [`free_space`](Self::free_space), and keeps one snapshot.
     pub(super) fn free_space_beside(&self, kept: Option<Snapshot>) -> Result<()> {
         self.delete_backups()?;
+        self.delete_compared()?;
         self.delete_snapshots_where(|snapshot| Some(*snapshot) != kept)?;
         self.wait_for_cleaning()
     }
@@ -227,8 +230,13 @@ impl Pool {
             number,
         };
         let nested = self.capture(&snapshot.path())?;
-        self.accept(snapshot, &Note { of, owners, nested }, now)
-            .map(|()| snapshot)
+        let note = Note {
+            of,
+            owners,
+            nested,
+            is_exact: true,
+        };
+        self.accept(snapshot, &note, now).map(|()| snapshot)
     }
 
     /// Whether `live` has changed since a snapshot of it. Only changes on the disk count.
@@ -288,6 +296,10 @@ impl Pool {
         Ok(space(&self.path(""))?.pressure())
     }
 
+    pub(super) fn is_full(&self) -> Result<bool> {
+        Ok(self.pressure()? == Pressure::Full)
+    }
+
     /// Deletes all snapshots except `newest` and the earlier ones that are recent or have an
     /// unexpired pin. If space is short, being recent is not enough, and the local backups are
     /// deleted too.
@@ -315,6 +327,7 @@ impl Pool {
         if is_short {
             self.delete_backups()?;
         }
+        self.delete_compared()?;
         self.delete_snapshots_where(|snapshot| *snapshot > newest || !kept.contains(snapshot))
     }
 

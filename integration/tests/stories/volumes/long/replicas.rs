@@ -230,7 +230,7 @@ fn a_snapshot_is_sent_to_one_replica_at_a_time() -> Result<()> {
             flock $PWD/$it sh -c 'systemd-notify --ready; sleep infinity'; done; ls";
     const RECEIVED: &str =
         "cd /var/lib/fleet-volumes; ls *.img >&2; cd */snapshots; dirname */first; ls */first >&2";
-    run_story("volume-busy", 3, Backing::EmbeddedStore, |cluster| {
+    run_story("volume-occupied", 3, Backing::EmbeddedStore, |cluster| {
         start(cluster, &unit("", ""))?;
         write(cluster, "m2", "first", &["m1", "m3"])?;
         let occupied = shell(cluster, "m2", OCCUPY)?;

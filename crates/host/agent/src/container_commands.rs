@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 /// The command of fleetd that calls [`run`].
 pub const COMMAND: &str = "containers";
 
-/// `clean UNIT` frees the names of the unit's ended containers with `--rm`.
+/// `clean UNIT [podman]` frees the names of the unit's ended containers with `--rm`.
 pub(crate) const CLEAN: &str = "clean";
 /// `attach UNIT ENGINE:NAME` gives a unit the existing container that it is about to start.
 pub(crate) const ATTACH: &str = "attach";
@@ -34,6 +34,7 @@ pub(crate) const STOP: &str = "stop";
 pub(crate) const STOP_UNLESS_FINISHED: &str = "stop-unless-finished";
 
 pub(crate) const SETS_TIMEOUT: &str = "sets-timeout";
+pub(crate) const USES_PODMAN: &str = "podman";
 
 /// The stop timeout that stands for `infinity`: the engines take no such word.
 const ENDLESS: Duration = Duration::from_secs(20 * 24 * 3600);
@@ -49,7 +50,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(100);
 pub async fn run(arguments: &[String]) {
     let invalid = || io::Error::other(format!("invalid arguments: {arguments:?}"));
     let result = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
-        [CLEAN, unit] => clean(unit).await,
+        [CLEAN, unit, ref rest @ ..] => clean(unit, rest == [USES_PODMAN]).await,
         [ATTACH, unit, name] => Container::parse(name)
             .ok_or_else(invalid)
             .and_then(|it| attach(unit, &it)),
@@ -170,13 +171,16 @@ fn send(signal: Signal, processes: impl IntoIterator<Item = Pid>) {
 
 /// Docker removes a container a moment after its end. podman leaves that to a process that systemd may have
 /// killed with the unit, and then fails at its first attempt.
-async fn clean(unit: &str) -> io::Result<()> {
+async fn clean(unit: &str, uses_podman: bool) -> io::Result<()> {
     let units = ContainerUnits::of(|name| name == unit).with_earlier_runs();
     let (removal, mut spared) = (
         ["rm", "--force", "--volumes"],
         BTreeSet::from_iter(units.running().into_keys()),
     );
     let removal = async {
+        if uses_podman {
+            finish_removals().await;
+        }
         while let Some(container) = (&units.temporary() - &spared).pop_first() {
             // a container that runs need not have a control group of its own
             let status = call(&container, &["inspect", "--format={{.State.Status}}"]).await;
@@ -188,6 +192,22 @@ async fn clean(unit: &str) -> io::Result<()> {
         }
     };
     Ok(timeout(CLEAN_TIMEOUT, removal).await?)
+}
+
+/// Finishes the removals that podman has begun. If that process was killed halfway, the container
+/// keeps its name but has lost its files, and with them the mark of its owner. It can never run
+/// again. Its volumes stay, because it may be another program's.
+async fn finish_removals() {
+    let mut list = program("podman");
+    list.args(["ps", "--all", "--quiet", "--filter=status=removing"]);
+    let ids = list.run(os::program::NO_LIMIT).await.unwrap_or_default();
+    for container in ids
+        .lines()
+        .filter_map(|id| Container::new(Engine::Podman, id))
+    {
+        // ignore a failure: the removal may still have been going on
+        _ = call(&container, &["rm", "--force"]).await;
+    }
 }
 
 /// The unit may have a `PATH` without the machine's programs.

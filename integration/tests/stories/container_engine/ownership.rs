@@ -170,6 +170,27 @@ fn fenced_containers_end(cluster: &Cluster, machine: &Machine) -> Result<()> {
         .try_for_each(|(name, _)| wait_for_id(machine, name, str::is_empty).map(drop))
 }
 
+/// At a stop, systemd kills the process that removes a container with `--rm`.
+#[test]
+fn a_container_that_podman_has_half_removed_frees_its_name() -> Result<()> {
+    const KILL_REMOVAL: &str = "id=$(podman create --rm --name half box sleep 1); podman rm half &
+        while [ -e /var/lib/containers/storage/*-containers/$id ] && [ -e /proc/$!/exe ]; do :; done
+        kill -KILL $!; wait; podman ps --all --format '{{.Names}} {{.State}}'";
+    const RUN: &str = "ExecStart=podman run --rm --name half --network none box sleep 999";
+    let lab = Lab::unique("half-removed")?.with_podman()?;
+    let cluster = Cluster::boot(lab, 1, Backing::EmbeddedStore, &fleet()?)?;
+    let machine = cluster.machine("m1")?;
+    import_image(machine, "podman")?;
+    machine.read(["podman", "create", "--rm", "--name=other", "box", "false"])?;
+    wait_for_text(&["half removing"], || {
+        machine.read(["sh", "-c", KILL_REMOVAL])
+    })?;
+    write(&cluster, "half", RUN, "")?;
+    cluster.fleetctl("start half.service")?;
+    let list = || machine.read(["podman", "ps", "--all", "--format={{.Names}} {{.State}}"]);
+    wait_for_text(&["half running", "other created"], list).map(drop)
+}
+
 #[test]
 fn an_upgrade_adopts_the_containers_that_run() -> Result<()> {
     with_docker(

@@ -17,7 +17,9 @@ use systemd::{Bus, ContainerUnits, processes_of};
 use unitfile::{Hash, UnitName};
 
 use super::{Contents, Hook};
-use crate::container_commands::{ATTACH, CLEAN, COMMAND, SETS_TIMEOUT, STOP, STOP_UNLESS_FINISHED};
+use crate::container_commands::{
+    ATTACH, CLEAN, COMMAND, SETS_TIMEOUT, STOP, STOP_UNLESS_FINISHED, USES_PODMAN,
+};
 use crate::unit_files::drop_in::DropIn;
 use crate::unit_files::error::OrFileError as _;
 use crate::unit_files::{
@@ -205,8 +207,11 @@ fn drop_in(Version { file, spec, .. }: &Version, truncates: bool) -> String {
         "-+{} {COMMAND}",
         escape_specifiers(&os::program::own_program())
     );
-    text +=
-        &format!("ExecStart=\nExecStartPost=\nExecStartPre=\nExecStartPre={fleetd} {CLEAN} %n\n");
+    text += &format!("ExecStart=\nExecStartPost=\nExecStartPre=\nExecStartPre={fleetd} {CLEAN} %n");
+    if commands.iter().any(|it| it.program == "podman") {
+        text += &format!(" {USES_PODMAN}");
+    }
+    text += "\n";
     for (option, line) in marked_commands(unit, file) {
         text += &format!("{option}={line}\n");
     }

@@ -42,6 +42,8 @@ const ENDLESS: Duration = Duration::from_secs(20 * 24 * 3600);
 /// waits five seconds for a monitor that systemd has killed.
 const RESERVE: Duration = Duration::from_secs(8);
 const CLEAN_TIMEOUT: Duration = Duration::from_secs(20);
+/// `podman ps` waits for every container that is busy, as during `podman export`.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
@@ -178,9 +180,6 @@ async fn clean(unit: &str, uses_podman: bool) -> io::Result<()> {
         BTreeSet::from_iter(units.running().into_keys()),
     );
     let removal = async {
-        if uses_podman {
-            finish_removals().await;
-        }
         while let Some(container) = (&units.temporary() - &spared).pop_first() {
             // a container that runs need not have a control group of its own
             let status = call(&container, &["inspect", "--format={{.State.Status}}"]).await;
@@ -191,7 +190,11 @@ async fn clean(unit: &str, uses_podman: bool) -> io::Result<()> {
             }
         }
     };
-    Ok(timeout(CLEAN_TIMEOUT, removal).await?)
+    let removed = timeout(CLEAN_TIMEOUT, removal).await;
+    if uses_podman {
+        finish_removals().await;
+    }
+    Ok(removed?)
 }
 
 /// Finishes the removals that podman has begun. If that process was killed halfway, the container
@@ -199,14 +202,20 @@ async fn clean(unit: &str, uses_podman: bool) -> io::Result<()> {
 /// again. Its volumes stay, because it may be another program's.
 async fn finish_removals() {
     let mut list = program("podman");
-    list.args(["ps", "--all", "--quiet", "--filter=status=removing"]);
-    let ids = list.run(os::program::NO_LIMIT).await.unwrap_or_default();
+    list.args([
+        "ps",
+        "--all",
+        "--quiet",
+        "--no-trunc",
+        "--filter=status=removing",
+    ]);
+    let ids = list.run(LIST_TIMEOUT).await.unwrap_or_default();
     for container in ids
         .lines()
         .filter_map(|id| Container::new(Engine::Podman, id))
     {
         // ignore a failure: the removal may still have been going on
-        _ = call(&container, &["rm", "--force"]).await;
+        _ = timeout(CLEAN_TIMEOUT, call(&container, &["rm", "--force"])).await;
     }
 }
 

@@ -64,6 +64,10 @@ pub(crate) use self::restic::{Location, Repository, TEST_REPOSITORY, Target};
 use crate::place::{Place, Volume};
 use crate::protocol::Reading;
 
+/// The problem of a replica after [`Report::Differs`].
+pub(crate) const DIFFERS: &str =
+    "its data is damaged or differs from the unit's; it will be copied again";
+
 /// Something that a task does.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Task {
@@ -160,8 +164,10 @@ pub(crate) enum Report {
     CaughtUp,
     /// The same, but the replica is being compared with the holder's data. A move waits for that.
     Comparing,
-    /// Why that comparison has to wait.
+    /// Why an attempt to compare has failed.
     NotCompared(String),
+    /// The replica differs from the holder's data, and needs a full copy.
+    Differs,
     /// A directory is ready for a claim.
     Prepared(Source),
     /// These processes write to a volume outside of its units.

@@ -85,7 +85,7 @@ pub enum Copied {
     Nothing,
     /// Parts, or a state of unknown age.
     Leftovers,
-    /// Snapshots that leave no room for the full copy that the machine needs.
+    /// Snapshots that must be deleted before the full copy that the machine needs.
     Obstructing,
     /// A copy of this generation. The pass says whether the units were still running during the
     /// copy, or the holder had released the volume.

@@ -70,6 +70,12 @@ impl Space {
             .unwrap_or(room)
     }
 
+    /// Whether a full image has lost half of the space that was free `before`. An image that is full
+    /// but hardly changes has room for another snapshot.
+    pub fn is_running_out_since(self, before: Space) -> bool {
+        self.pressure() == Pressure::Full && self.free < before.free / 2
+    }
+
     /// How full an image with this space is.
     pub fn pressure(self) -> Pressure {
         let free_percent = self.free / (self.total / 100).max(1);
@@ -111,4 +117,18 @@ pub fn size_to_grow_to(
         .iter()
         .any(|shortfall| shortfall.has_image);
     (!is_blocked).then_some(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn space_runs_out_only_in_a_full_image_that_keeps_filling() {
+        let with = |free| Space { free, total: 1000 };
+        assert!(with(90).is_running_out_since(with(500)));
+        assert!(with(30).is_running_out_since(with(80)));
+        assert!(!with(70).is_running_out_since(with(80)));
+        assert!(!with(200).is_running_out_since(with(900)));
+    }
 }

@@ -1,10 +1,10 @@
 //! An upgrade finds the replicas that an earlier release has damaged, and leaves the others alone.
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, Version};
+use integration::{Backing, Cluster, Version, wait_for};
 
 use super::{install, present, run};
-use crate::eventually::wait_for_text;
+use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::support::{SLEEP, ensure_undisturbed, running_units, shell};
 
 const CHECKSUM: &str = "cksum </var/lib/db/large";
@@ -27,65 +27,131 @@ for snapshot in glob.glob("/var/lib/fleet-volumes/*/snapshots/*/"):
 const DESCRIBE_REPLICA: &str = "note=$(ls /var/lib/fleet-volumes/*/snapshots/*.ok | tail -n 1)
     cksum <${note%.ok}/large; cat $note";
 
-/// Starts `db.service` on m2, and damages the replica of m1. Returns the right checksum.
-fn start_with_damaged_replica(cluster: &Cluster) -> Result<String> {
+/// Prints the checksums of `large` in the data that a machine has set aside.
+const SET_ASIDE: &str = "for it in /var/lib/.fleet/db/replaced-*/large; do cksum <$it; done";
+
+/// Starts `db.service` on m2, with the file `large`. Returns its checksum.
+fn start(cluster: &Cluster, megabytes: u32) -> Result<String> {
     cluster.wait_for_votes()?;
     cluster.fleetctl("cordon m1 m3")?;
     let unit = "StateDirectory=db\n[X-Fleet]\nVolumeMode=replicate\nVolumeSize=300M\n";
     cluster.start("db.service", &format!("{SLEEP}{unit}"))?;
     cluster.fleetctl("uncordon m1 m3")?;
     cluster.wait_active("db.service")?;
-    let fill = "cd /var/lib/db; truncate -s 1T sparse; head -c 20M /dev/urandom >new; mv new large";
-    shell(cluster, "m2", fill)?;
+    let fill = format!(
+        "cd /var/lib/db; truncate -s 1G sparse; ln sparse link
+        (echo precious; head -c {megabytes}M /dev/urandom) >new; mv new large"
+    );
+    shell(cluster, "m2", &fill)?;
     let checksum = shell(cluster, "m2", CHECKSUM)?;
     // at rest, only one snapshot is left
     let count = "set /var/lib/fleet-volumes/*/snapshots/*/; echo =$#=; cksum <$1/large";
     for machine in ["m1", "m3"] {
         wait_for_text(&["=1=", &checksum], || shell(cluster, machine, count))?;
     }
-    cluster.machine("m1")?.read(["python3", "-c", DAMAGE])?;
-    ensure!(!shell(cluster, "m1", DESCRIBE_REPLICA)?.contains(&checksum));
     Ok(checksum)
 }
 
-fn upgrade(cluster: &Cluster, machines: [&str; 3]) -> Result<()> {
-    let mut machines = machines.into_iter();
+fn damage(cluster: &Cluster, machine: &str) -> Result<()> {
+    let before = shell(cluster, machine, DESCRIBE_REPLICA)?;
+    cluster.machine(machine)?.read(["python3", "-c", DAMAGE])?;
+    ensure!(shell(cluster, machine, DESCRIBE_REPLICA)? != before);
+    Ok(())
+}
+
+fn upgrade(cluster: &Cluster, machines: &[&str]) -> Result<()> {
+    let mut machines = machines.iter();
     machines.try_for_each(|name| install(cluster, cluster.machine(name)?, &present()?))
+}
+
+/// Waits until these replicas have the checksum, and know that they are exact.
+fn wait_until_exact(cluster: &Cluster, machines: [&str; 2], checksum: &str) -> Result<()> {
+    for machine in machines {
+        let describe = || shell(cluster, machine, DESCRIBE_REPLICA);
+        wait_for_text(&[checksum, r#""fidelity":"Exact""#], describe)?;
+    }
+    cluster.wait_for_replicas("db")
+}
+
+fn run_from_1_6(name: &str, story: fn(&Cluster, Version) -> Result<()>) -> Result<()> {
+    run(name, Version::V1_6, Backing::EmbeddedStore, story)
 }
 
 #[test]
 fn a_damaged_replica_is_renewed_while_its_unit_writes() -> Result<()> {
     const WRITE: &str = "systemd-run sh -c 'while sleep 0.2; do date >>/var/lib/db/log; done'";
     const LEFTOVERS: &str = "set /var/lib/fleet-volumes/*/compared-*; test ! -e $1";
-    const SET_ASIDE: &str = "cksum /var/lib/.fleet/db/replaced-*/large";
-    let backing = Backing::EmbeddedStore;
-    run("zeros", Version::V1_6, backing, |cluster, _| {
-        let checksum = start_with_damaged_replica(cluster)?;
+    run_from_1_6("zeros", |cluster, _| {
+        let checksum = start(cluster, 20)?;
+        damage(cluster, "m1")?;
         let before = running_units(cluster)?;
         shell(cluster, "m2", WRITE)?;
-        upgrade(cluster, ["m1", "m2", "m3"])?;
-        for machine in ["m1", "m3"] {
-            let describe = || shell(cluster, machine, DESCRIBE_REPLICA);
-            wait_for_text(&[&checksum, r#""is_exact":true"#], describe)?;
-        }
+        upgrade(cluster, &["m1", "m2", "m3"])?;
+        wait_until_exact(cluster, ["m1", "m3"], &checksum)?;
         for machine in ["m1", "m2", "m3"] {
             wait_for_text(&[], || shell(cluster, machine, LEFTOVERS))?;
         }
-        wait_for_text(&[], || shell(cluster, "m1", SET_ASIDE))?;
+        ensure!(shell(cluster, "m1", SET_ASIDE)? != checksum);
         ensure!(shell(cluster, "m3", SET_ASIDE).is_err());
-        cluster.wait_for_replicas("db")?;
         ensure_undisturbed(cluster, &before)
     })
 }
 
 #[test]
 fn a_move_waits_until_the_replica_is_compared() -> Result<()> {
-    let backing = Backing::EmbeddedStore;
-    run("zeros-move", Version::V1_6, backing, |cluster, _| {
-        let checksum = start_with_damaged_replica(cluster)?;
-        upgrade(cluster, ["m1", "m3", "m2"])?;
+    run_from_1_6("zeros-move", |cluster, _| {
+        let checksum = start(cluster, 20)?;
+        damage(cluster, "m1")?;
+        upgrade(cluster, &["m1", "m3", "m2"])?;
         cluster.fleetctl("move db m1")?;
         ensure!(shell(cluster, "m1", CHECKSUM)? == checksum);
         Ok(())
     })
+}
+
+/// A holder with 1.6.0 cannot compare, so the move takes the damaged replica.
+fn the_right_data_is_set_aside_after_a_move_to_a_damaged_replica() -> Result<()> {
+    run_from_1_6("zeros-holder", |cluster, _| {
+        let right = start(cluster, 20)?;
+        damage(cluster, "m1")?;
+        upgrade(cluster, &["m1", "m3"])?;
+        cluster.fleetctl("move db m1")?;
+        upgrade(cluster, &["m2"])?;
+        wait_until_exact(cluster, ["m2", "m3"], &shell(cluster, "m1", CHECKSUM)?)?;
+        ensure!(shell(cluster, "m3", SET_ASIDE)? == right);
+        Ok(())
+    })
+}
+
+/// The data does not fit into an image twice.
+fn two_damaged_replicas_are_renewed_in_turn() -> Result<()> {
+    const BREAK_CHECKSUM: &str = "set /var/lib/fleet-volumes/*.img
+        for at in $(grep -abo precious $1 | cut -d: -f1); do printf X | dd of=$1 bs=1 seek=$at conv=notrunc,fsync; done
+        set /var/lib/fleet-volumes/*/snapshots/*/large; dd if=$1 iflag=nocache count=0; ! cat $1 >/dev/null";
+    const HAS_REPLICA: &str = "ls /var/lib/fleet-volumes/*/snapshots/*.ok";
+    run_from_1_6("zeros-both", |cluster, _| {
+        let checksum = start(cluster, 160)?;
+        damage(cluster, "m1")?;
+        shell(cluster, "m3", BREAK_CHECKSUM)?;
+        upgrade(cluster, &["m1", "m3", "m2"])?;
+        let mut was_unprotected = false;
+        wait_for("two new replicas", TIMEOUT, || {
+            // m1 is asked twice, because the turn may pass in either direction meanwhile
+            let has_none = |machine| shell(cluster, machine, HAS_REPLICA).is_err();
+            was_unprotected |= ["m1", "m3", "m1"].into_iter().all(has_none);
+            for machine in ["m1", "m3"] {
+                ensure!(shell(cluster, machine, DESCRIBE_REPLICA)?.contains(&checksum));
+            }
+            Ok(())
+        })?;
+        ensure!(!was_unprotected);
+        wait_until_exact(cluster, ["m1", "m3"], &checksum)
+    })
+}
+
+mod long {
+    crate::support::tests! {
+        the_right_data_is_set_aside_after_a_move_to_a_damaged_replica,
+        two_damaged_replicas_are_renewed_in_turn,
+    }
 }

@@ -6,7 +6,7 @@
 //!
 //! Only the pull of a replicated volume has a `size`. A replica is *current* while the holder keeps
 //! confirming that it has all writes. A pull is *obstructed* if the next snapshot does not fit
-//! beside the present one.
+//! beside the present one, or if the present one differs from the holder's.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use volume_plan::{Copied, LossMeter, Pass, Pull};
 
 use crate::Volumes;
 use crate::place::Volume;
-use crate::task::{Change, History, Report, Task, Upkeep};
+use crate::task::{Change, DIFFERS, History, Report, Task, Upkeep};
 
 /// A replica counts as current for this long after the holder has said so.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
@@ -251,7 +251,19 @@ impl Pulling {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);
                 self.clear_problem();
             }
-            Ok(Some(Report::Comparing)) => self.clear_problem(),
+            Ok(Some(Report::Comparing)) => {
+                self.copied = Copied::Leftovers;
+                self.clear_problem();
+            }
+            Ok(Some(Report::Differs)) => {
+                if !std::mem::replace(&mut task.is_obstructed, true) {
+                    tracing::warn!(volume = %task.volume, "the replica differs from its holder's data");
+                }
+                self.copied = Copied::Obstructing;
+                if let Some(replica) = &mut self.replica {
+                    DIFFERS.clone_into(&mut replica.problem);
+                }
+            }
             Ok(Some(Report::NotCompared(reason))) => {
                 let volume = &task.volume;
                 tracing::info!(%volume, reason, "cannot compare a replica with its holder yet");

@@ -15,50 +15,55 @@
 //! A private snapshot outlives the pruning of its original, and `btrfs send` never reads it.
 
 use std::fs::File;
+use std::io;
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use model::MachineId;
 use model::volume::VolumeName;
+use nix::libc::EIO;
+use volume_plan::{Pass, Pull};
 
 use super::command::{lock, run};
 use super::digest::Digest;
 use super::pool::{COMPARED_PREFIX, Pool};
-use super::snapshots::Snapshot;
+use super::snapshots::{Fidelity, Snapshot};
 use super::{Report, connect, read_line, report, write_line};
+use crate::files::space;
 use crate::protocol::Session;
 
-/// The first delay after a failed attempt. It doubles, because an attempt may read all data.
-const FIRST_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The shortest and the longest delay after a failed attempt, which may have read all data.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3600)];
 
-/// How far a replica's comparison is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Finding {
-    /// The machines are reading.
-    Pending,
-    /// No comparison is possible at present: the holder has an earlier release, its fleetd is
-    /// down, an image is full, or a file cannot be read.
-    Unknown,
-    Exact,
-    Different,
-}
+/// A move waits for this many attempts. All fail if the holder has an earlier release or an
+/// unreadable file, and a move is the remedy for both.
+const AWAITED_ATTEMPTS: u32 = 3;
 
-/// The attempts of a replica to compare itself with one holder.
+/// The attempts of a replica to compare itself with its holder during one session.
 pub(super) struct Comparison {
-    /// The thread that reads, and returns whether the digests are equal.
-    running: Option<JoinHandle<Result<bool>>>,
+    /// `None` if units are waiting for the session, which then compares nothing.
+    holder: Option<MachineId>,
+    running: Option<JoinHandle<Result<Fidelity>>>,
+    failures: u32,
     retry_at: Instant,
-    retry_delay: Duration,
 }
 
 impl Comparison {
-    pub(super) fn new() -> Comparison {
+    pub(super) fn new(pull: &Pull) -> Comparison {
+        let has_time = pull.pass == Pass::Live && pull.replica.is_none();
         Comparison {
+            holder: has_time.then(|| pull.from.clone()),
             running: None,
+            failures: 0,
             retry_at: Instant::now(),
-            retry_delay: FIRST_RETRY_DELAY,
         }
+    }
+
+    /// Whether a move to this replica must wait for the result.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.holder.is_some() && self.failures < AWAITED_ATTEMPTS
     }
 
     /// Starts an attempt if one is due, or looks at the running one. `newest` is the snapshot that
@@ -67,31 +72,31 @@ impl Comparison {
         &mut self,
         pool: &Pool,
         volume: &VolumeName,
-        holder: &MachineId,
         newest: Snapshot,
-    ) -> Result<Finding> {
-        let attempt = match self.running.take() {
-            None if Instant::now() < self.retry_at => return Ok(Finding::Unknown),
-            None => start(pool, volume, holder, newest),
-            Some(thread) if !thread.is_finished() => Ok(thread),
-            Some(thread) => match thread.join() {
-                Ok(Ok(true)) => return Ok(Finding::Exact),
-                Ok(Ok(false)) => return Ok(Finding::Different),
+    ) -> Result<Fidelity> {
+        let attempt = match (self.running.take(), &self.holder) {
+            (Some(thread), _) if !thread.is_finished() => Ok(thread),
+            (Some(thread), _) => match thread.join() {
+                Ok(Ok(fidelity)) => return Ok(fidelity),
                 Ok(Err(error)) => Err(error),
                 Err(_) => Err(anyhow!("its thread has panicked")),
             },
+            (None, Some(holder)) if self.retry_at <= Instant::now() => {
+                start(pool, volume, holder, newest)
+            }
+            (None, _) => return Ok(Fidelity::Unknown),
         };
         match attempt {
-            Ok(thread) => {
-                self.running = Some(thread);
-                Ok(Finding::Pending)
-            }
+            Ok(thread) => self.running = Some(thread),
             Err(error) => {
-                self.retry_at = Instant::now() + self.retry_delay;
-                self.retry_delay *= 2;
-                report(&Report::NotCompared(format!("{error:#}"))).map(|()| Finding::Unknown)
+                let [shortest, longest] = RETRY_DELAYS;
+                let delay = shortest.saturating_mul(2_u32.saturating_pow(self.failures));
+                self.retry_at = Instant::now() + delay.min(longest);
+                self.failures += 1;
+                report(&Report::NotCompared(format!("{error:#}")))?;
             }
         }
+        Ok(Fidelity::Unknown)
     }
 }
 
@@ -101,13 +106,24 @@ fn start(
     volume: &VolumeName,
     holder: &MachineId,
     snapshot: Snapshot,
-) -> Result<JoinHandle<Result<bool>>> {
+) -> Result<JoinHandle<Result<Fidelity>>> {
     let session = Session::Digest(volume.clone(), snapshot.generation, snapshot.number);
     let mut connection = connect::open(holder, &session)?;
     let private = PrivateSnapshot::take(pool, snapshot)?;
     Ok(std::thread::spawn(move || {
-        let ours = private.digest()?;
-        Ok(ours == read_line(&mut connection)?)
+        let ours = match private.digest() {
+            // btrfs has found a wrong checksum
+            Err(error) if error.raw_os_error() == Some(EIO) => return Ok(Fidelity::Different),
+            digest => digest.context("cannot read the replica")?,
+        };
+        let theirs: Result<Digest, String> = read_line(&mut connection)?;
+        let theirs =
+            theirs.map_err(|problem| anyhow!("the holder cannot read its data: {problem}"))?;
+        Ok(if ours == theirs {
+            Fidelity::Exact
+        } else {
+            Fidelity::Different
+        })
     }))
 }
 
@@ -117,20 +133,21 @@ pub(super) fn send_digest(volume: &VolumeName, snapshot: Snapshot) -> Result<()>
     let private = PrivateSnapshot::take(&pool, snapshot)?;
     drop(lock);
     let mut output = connect::accept()?;
-    write_line(&mut output, &private.digest()?)
+    write_line(
+        &mut output,
+        &private.digest().map_err(|error| error.to_string()),
+    )
 }
 
 /// A snapshot of a snapshot. [`Pool::prune`] deletes it when this value is gone.
 struct PrivateSnapshot {
-    pool: Pool,
-    name: String,
+    path: PathBuf,
     /// Its directory, which is locked.
     _lock: File,
 }
 
 impl PrivateSnapshot {
     fn take(pool: &Pool, of: Snapshot) -> Result<PrivateSnapshot> {
-        ensure!(!pool.is_full()?, "its image is full");
         let name = format!("{COMPARED_PREFIX}{}", crate::random_text(8)?);
         let path = pool.path(&name);
         // not read-only, or `btrfs receive` could take it for the received snapshot
@@ -141,28 +158,28 @@ impl PrivateSnapshot {
             pool.path(&of.path()),
             &path
         )?;
-        let lock = File::open(path)?;
+        let lock = File::open(&path)?;
         lock.lock()?;
-        Ok(PrivateSnapshot {
-            pool: pool.clone(),
-            name,
-            _lock: lock,
-        })
+        Ok(PrivateSnapshot { path, _lock: lock })
     }
 
-    /// Fails as soon as the snapshot is deleted, because an open file would keep its space.
-    fn digest(self) -> Result<Digest> {
-        let path = self.pool.path(&self.name);
-        Digest::of(&path, || path.metadata().map(drop)).context("cannot read a snapshot")
+    /// Gives up if the image is filling, because the snapshot keeps what the unit overwrites.
+    fn digest(self) -> io::Result<Digest> {
+        let before = space(&self.path)?;
+        Digest::of(&self.path, || {
+            let is_filling = space(&self.path)?.is_running_out_since(before);
+            (!is_filling)
+                .then_some(())
+                .ok_or_else(|| io::Error::other("its image is full"))
+        })
     }
 }
 
 impl Pool {
-    /// Deletes the private snapshots whose comparisons have ended. In a full image it deletes all,
-    /// because they keep the data that the unit has overwritten since.
+    /// Deletes the private snapshots whose comparisons have ended.
     pub(super) fn delete_compared(&self) -> Result<()> {
         for name in self.names(COMPARED_PREFIX)? {
-            if File::open(self.path(&name))?.try_lock().is_ok() || self.is_full()? {
+            if File::open(self.path(&name))?.try_lock().is_ok() {
                 self.delete(&name)?;
             }
         }

@@ -3,10 +3,11 @@
 //! A copy of the directory has the same digest, even if it has other owners, lists its entries in
 //! another order, or has zeros in place of holes.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
@@ -28,17 +29,24 @@ impl Digest {
     /// Reads a directory that does not change. Calls `check` before each chunk and at the end, and
     /// stops at its first error.
     pub(super) fn of(root: &Path, check: impl Fn() -> io::Result<()>) -> io::Result<Digest> {
-        let mut digest = Digest::default();
+        let (mut digest, mut linked) = (Digest::default(), HashMap::new());
         visit_all(root, |path, metadata| {
-            if metadata.is_file() {
-                let mut hash = Context::new(&SHA256);
-                let name = path.strip_prefix(root).map_err(io::Error::other)?;
-                hash.update(name.as_os_str().as_bytes());
-                hash.update(&[0]);
-                add_content(&mut hash, &File::open(path)?, metadata.len(), &check)?;
-                for (byte, other) in digest.0.iter_mut().zip(hash.finish().as_ref()) {
-                    *byte ^= other;
-                }
+            if !metadata.is_file() {
+                return Ok(());
+            }
+            let content = match linked.get(&metadata.ino()) {
+                Some(content) => *content,
+                None => hash_content(&File::open(path)?, metadata.len(), &check)?,
+            };
+            if metadata.nlink() > 1 {
+                linked.insert(metadata.ino(), content);
+            }
+            let name = path.strip_prefix(root).map_err(io::Error::other)?;
+            let mut hash = Context::new(&SHA256);
+            hash.update(content.as_ref());
+            hash.update(name.as_os_str().as_bytes());
+            for (byte, other) in digest.0.iter_mut().zip(hash.finish().as_ref()) {
+                *byte ^= other;
             }
             Ok(())
         })?;
@@ -46,19 +54,19 @@ impl Digest {
     }
 }
 
-fn add_content(
-    hash: &mut Context,
+fn hash_content(
     file: &File,
     length: u64,
     check: impl Fn() -> io::Result<()>,
-) -> io::Result<()> {
+) -> io::Result<ring::digest::Digest> {
+    let mut hash = Context::new(&SHA256);
     hash.update(&length.to_be_bytes());
     let (mut position, mut chunk) = (0, Vec::new());
     loop {
         let start = match seek(file, SeekFrom::Data(position)) {
             Ok(data) => data - data % CHUNK_BYTES,
             // only a hole follows
-            Err(Errno::NXIO) => return Ok(()),
+            Err(Errno::NXIO) => return Ok(hash.finish()),
             Err(error) => return Err(error.into()),
         };
         check()?;

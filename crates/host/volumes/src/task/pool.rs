@@ -53,7 +53,6 @@ const MOUNT_OPTIONS: &str = "noatime,nodiscard,commit=2";
 const MIXED_BELOW: u64 = 2 << 30;
 
 /// A mounted image.
-#[derive(Clone)]
 pub(super) struct Pool {
     root: PathBuf,
     image: PathBuf,

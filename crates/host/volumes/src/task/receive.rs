@@ -16,19 +16,16 @@ use os::program::Run;
 use volume_plan::{Pass, Pull};
 
 use super::command::{finish, sync};
-use super::compare::{Comparison, Finding};
+use super::compare::Comparison;
 use super::connect::{self, Connection};
 use super::old;
 use super::pool::{NEXT, Pool, SNAPSHOTS};
 use super::send::{FULL, INTERVAL, Message, knows_holes};
-use super::snapshots::{Note, Snapshot};
-use super::{Report, read_line, report, write_line};
+use super::snapshots::{Fidelity, Note, Snapshot};
+use super::{DIFFERS, Report, read_line, report, write_line};
 use crate::place::Place;
 use crate::protocol::{Reading, Session};
 use crate::{images, unix_time};
-
-const DIFFERS: &str =
-    "its replica differs from the holder's data; it was set aside, and is copied again";
 
 struct Receiver<'a> {
     place: &'a Place,
@@ -60,6 +57,9 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
     pool.delete(NEXT)?;
     let mut parents = pool.snapshots()?;
     parents.retain(|snapshot| !pool.is_damaged(&snapshot.path()));
+    if pool.fidelity()? == Fidelity::Different {
+        renew(place, &pool, pull, &mut parents)?;
+    }
     let mut receiver = Receiver {
         place,
         pool,
@@ -100,6 +100,20 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
     result
 }
 
+/// Prepares the full copy that replaces a replica which differs from the holder's data. Only one
+/// machine at a time may be without its replica, so the others keep receiving differences.
+fn renew(place: &Place, pool: &Pool, pull: &Pull, readable: &mut Vec<Snapshot>) -> Result<()> {
+    if !pull.may_drop {
+        return report(&Report::Differs);
+    }
+    if readable.last() == pool.snapshots()?.last() {
+        // after a failover to a damaged replica, this one has the right data
+        old::keep_diverged(place, pool, &Lineage::default())?;
+    }
+    readable.clear();
+    Ok(())
+}
+
 impl Receiver<'_> {
     /// Receives snapshots until the session ends. `parents` are the snapshots to which the holder
     /// may send a difference.
@@ -109,7 +123,7 @@ impl Receiver<'_> {
         old::make_room(self.place, &self.pool)?;
         let mut sender = self.connect()?;
         write_line(sender.get_mut(), &parents)?;
-        let mut comparison = Comparison::new();
+        let mut comparison = Comparison::new(self.pull);
         loop {
             let confirmed = self.round(&mut sender)?;
             self.confirmed = Some(confirmed);
@@ -125,9 +139,12 @@ impl Receiver<'_> {
             report(&Report::Replica(Replica { current, ..replica }))?;
             let is_recent = unix_time().saturating_sub(complete_until) < 10 * INTERVAL;
             match self.compare(&mut comparison, confirmed)? {
-                Finding::Pending if is_recent => report(&Report::Comparing)?,
-                _ if is_recent => report(&Report::CaughtUp)?,
-                _ => {}
+                // the next attempt replaces it
+                Fidelity::Different if self.pull.may_drop => bail!(DIFFERS),
+                Fidelity::Different => report(&Report::Differs)?,
+                _ if !is_recent => {}
+                Fidelity::Unknown if comparison.is_awaited() => report(&Report::Comparing)?,
+                Fidelity::Unknown | Fidelity::Exact => report(&Report::CaughtUp)?,
             }
             if self.pull.pass == Pass::Final {
                 return Ok(());
@@ -135,40 +152,17 @@ impl Receiver<'_> {
         }
     }
 
-    /// Advances the comparison of a replica that is not known to be exact, and acts on its result.
-    fn compare(&mut self, comparison: &mut Comparison, newest: Confirmed) -> Result<Finding> {
+    /// Returns the fidelity of the replica. If that is unknown, first advances the comparison.
+    fn compare(&self, comparison: &mut Comparison, newest: Confirmed) -> Result<Fidelity> {
         let mut note = self.pool.note(newest.snapshot);
-        if note.is_exact {
-            return Ok(Finding::Exact);
-        }
-        // units are waiting for a final pass, and for the replica of another machine
-        if self.pull.pass == Pass::Final || self.pull.replica.is_some() {
-            return Ok(Finding::Unknown);
-        }
-        let (volume, holder) = (&self.place.name, &self.pull.from);
-        let finding = comparison.advance(&self.pool, volume, holder, newest.snapshot)?;
-        match finding {
-            Finding::Pending | Finding::Unknown => {}
-            Finding::Exact => {
-                note.is_exact = true;
+        if note.fidelity == Fidelity::Unknown {
+            note.fidelity = comparison.advance(&self.pool, &self.place.name, newest.snapshot)?;
+            if note.fidelity != Fidelity::Unknown {
                 self.pool
                     .accept(newest.snapshot, &note, newest.complete_until)?;
             }
-            Finding::Different => {
-                // keep it: after a failover to a damaged replica, the holder has the wrong data
-                old::keep_diverged(self.place, &self.pool, &Lineage::default())?;
-                self.withdraw_replica()?;
-                self.pool.delete_snapshots()?;
-                bail!(DIFFERS);
-            }
         }
-        Ok(finding)
-    }
-
-    /// Whether a difference to this machine's snapshots would give an exact one.
-    fn is_exact(&self) -> Result<bool> {
-        let newest = self.pool.snapshots()?.pop();
-        Ok(newest.is_some_and(|newest| self.pool.note(newest).is_exact))
+        Ok(note.fidelity)
     }
 
     /// Handles one round of the sender: stores a new snapshot, or learns that there is none.
@@ -181,7 +175,14 @@ impl Receiver<'_> {
                 owners,
                 is_exact,
             } => {
-                let is_exact = is_exact && (!is_incremental || self.is_exact()?);
+                let mut fidelity = if is_exact {
+                    Fidelity::Exact
+                } else {
+                    Fidelity::Unknown
+                };
+                if is_incremental {
+                    fidelity = fidelity.min(self.pool.fidelity()?);
+                }
                 let state = self.lineage.snapshot(snapshot.generation, snapshot.number);
                 let state = state.context("the snapshot is of another history")?;
                 if has_diverged {
@@ -198,7 +199,7 @@ impl Receiver<'_> {
                 let note = Note {
                     of: state,
                     owners,
-                    is_exact,
+                    fidelity,
                     ..Note::default()
                 };
                 self.pool.accept(snapshot, &note, time).context(Rejected)?;
@@ -263,14 +264,9 @@ impl Receiver<'_> {
         old::keep_diverged(self.place, &self.pool, &lineage.unwrap_or_default())
     }
 
-    /// Reports that the machine has no replica, so that no failover relies on it.
-    fn withdraw_replica(&mut self) -> Result<()> {
-        self.confirmed = None;
-        report(&Report::Found(Replica::default()))
-    }
-
     fn drop_snapshots(&mut self) -> Result<()> {
-        self.withdraw_replica()?;
+        self.confirmed = None;
+        report(&Report::Found(Replica::default()))?;
         old::move_out_of_image(self.place)?;
         self.pool.free_space()
     }

@@ -18,12 +18,13 @@ use model::volume::{State, VolumeName};
 use os::program::Run;
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
+use volume_plan::space::Pressure;
 
 use super::command::{finish, lock, run};
 use super::connect;
 use super::owners::Owners;
 use super::pool::{LIVE, Pool};
-use super::snapshots::Snapshot;
+use super::snapshots::{Fidelity, Snapshot};
 use super::source::Source;
 use super::{Report, read_line, report, write_line};
 use crate::place::Volume;
@@ -64,7 +65,7 @@ pub(super) enum Message {
         has_diverged: bool,
         #[serde(default)]
         owners: Owners,
-        /// Whether the sender's snapshot is exact, and the sender has it for itself.
+        /// Whether the stream gives an exact snapshot, if the replica's base is exact.
         #[serde(default)]
         is_exact: bool,
     },
@@ -334,7 +335,7 @@ impl Sender<'_> {
             }
         }
         let snapshot = self.take_snapshot().or_else(|error| {
-            ensure!(self.pool.is_full()?, error);
+            ensure!(self.pool.pressure()? == Pressure::Full, error);
             // free space and try again: the old snapshots may be what fills the image
             self.pool.free_space()?;
             self.take_snapshot().map_err(|_| anyhow!(FULL))
@@ -383,15 +384,18 @@ fn send_snapshot(
         // room
         source.verify().context(DAMAGED)?;
     }
-    let note = pool.note(snapshot);
+    let is_exact = |snapshot| pool.note(snapshot).fidelity == Fidelity::Exact;
+    // a holder has received the snapshots of earlier generations, and may continue from a damaged one
+    let has_exact_base =
+        parent.is_none_or(|it| it.generation == snapshot.generation || is_exact(it));
     write_line(
         output,
         &Message::Begin {
             snapshot,
             is_incremental,
             has_diverged,
-            owners: note.owners,
-            is_exact: note.is_exact,
+            owners: pool.note(snapshot).owners,
+            is_exact: is_exact(snapshot) && has_exact_base,
         },
     )?;
     let mut send = source.send()?;

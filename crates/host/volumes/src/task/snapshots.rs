@@ -49,8 +49,17 @@ pub(super) struct Note {
     pub(super) owners: Owners,
     /// On the holder: the subvolumes within `live` that [`Pool::capture`] has copied into it.
     pub(super) nested: Nested,
-    /// Whether it is known to equal the holder's snapshot; see [`compare`](super::compare).
-    pub(super) is_exact: bool,
+    pub(super) fidelity: Fidelity,
+}
+
+/// Whether a snapshot equals the holder's, the worst case first; see [`compare`](super::compare).
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Fidelity {
+    /// It differs or cannot be read, or it is based on such a snapshot.
+    Different,
+    #[default]
+    Unknown,
+    Exact,
 }
 
 /// The name of a snapshot. A later one is greater.
@@ -149,6 +158,12 @@ impl Pool {
         Ok(self.snapshots()?.pop().map(describe).unwrap_or_default())
     }
 
+    /// The fidelity of the newest snapshot, which the next difference inherits.
+    pub(super) fn fidelity(&self) -> Result<Fidelity> {
+        let newest = self.snapshots()?.pop();
+        Ok(newest.map_or(Fidelity::Unknown, |newest| self.note(newest).fidelity))
+    }
+
     /// The time before which a snapshot has all writes.
     pub(super) fn complete_until(&self, snapshot: Snapshot) -> Duration {
         let noted = fs::metadata(self.mark(snapshot)).and_then(|metadata| metadata.modified());
@@ -234,7 +249,7 @@ impl Pool {
             of,
             owners,
             nested,
-            is_exact: true,
+            fidelity: Fidelity::Exact,
         };
         self.accept(snapshot, &note, now).map(|()| snapshot)
     }
@@ -294,10 +309,6 @@ impl Pool {
 
     pub(super) fn pressure(&self) -> Result<Pressure> {
         Ok(space(&self.path(""))?.pressure())
-    }
-
-    pub(super) fn is_full(&self) -> Result<bool> {
-        Ok(self.pressure()? == Pressure::Full)
     }
 
     /// Deletes all snapshots except `newest` and the earlier ones that are recent or have an

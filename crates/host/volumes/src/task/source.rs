@@ -1,8 +1,8 @@
 //! Gives each `btrfs send` a subvolume for itself.
 //!
-//! The kernel drops the pages that it has sent from its cache. A second `btrfs send` of the same
-//! subvolume can then read zeros in their place, and both succeed (seen with Linux 7.3). The replica
-//! keeps those zeros until the unit overwrites them.
+//! The kernel drops the pages that it has sent from its cache, and first fills those in a large folio
+//! with zeros. Any other reader of that subvolume can get the zeros without an error, including a
+//! second `btrfs send` (seen with Linux 7.3). All other tasks therefore read a snapshot of their own.
 
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;

@@ -80,7 +80,9 @@ pub use record::home;
 pub use release::{BARE_DEBIAN, ONLY_HOST_SYSTEM, create_common_releases};
 pub use router::Uplink;
 pub use ssh::Operator;
-pub use tools::{api_tools, backup_programs, conda_environment, language_image, vendored};
+pub use tools::{
+    api_tools, backup_programs, conda_environment, emulator, language_image, vendored,
+};
 pub use virtual_machine::VirtualMachine;
 pub use wait::wait_for;
 pub use web_page::{CHROMIUM_OPTIONS, WebPage};

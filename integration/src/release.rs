@@ -50,6 +50,10 @@ pub(crate) const WITH_KERNEL: &str = "trixie-kernel";
 const KERNEL_PACKAGES: &str = "linux-image-amd64,initramfs-tools,udev,kmod,openssh-server,btrfs-progs,rsync,python3,\
      nftables,wireguard-tools";
 
+/// The release with the emulator of virtual machines. The host's package of qemu may be impossible to
+/// install, as beside a `qemu-utils` from Debian's backports.
+pub(crate) const WITH_QEMU: &str = "trixie-qemu";
+
 /// The release of virtual machines with SELinux, and its packages beside those of [`WITH_KERNEL`]. The
 /// policy's package loads nothing into the host's kernel, because debootstrap mounts no selinuxfs.
 pub(crate) const WITH_SELINUX: &str = "trixie-selinux";
@@ -133,6 +137,7 @@ impl Release {
             WITH_LANGUAGES => ("trixie", LANGUAGE_PACKAGES.to_owned()),
             WITH_COMPOSE => ("trixie", format!("{PACKAGES},{COMPOSE_PACKAGES}")),
             WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
+            WITH_QEMU => ("trixie", "qemu-system-x86".to_owned()),
             WITH_SELINUX => (
                 "trixie",
                 format!("{PACKAGES},{KERNEL_PACKAGES},{SELINUX_PACKAGES}"),

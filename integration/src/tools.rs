@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::release::{Release, WITH_LANGUAGES, home};
+use crate::release::{Release, WITH_LANGUAGES, WITH_QEMU, home};
 use crate::{Machine, shell};
 
 /// Returns the directory with `restic` 0.18, the S3 server `minio` and its client `mc`.
@@ -71,6 +71,21 @@ pub fn language_image(is_npm: bool, packages: &[&str]) -> Result<PathBuf> {
     );
     let name = format!("image-{}", packages[0].replace(['=', '@'], "-"));
     Ok(environment(&name, &script, packages)?.join("image.tar"))
+}
+
+/// Returns a directory with `qemu-system-x86_64`, which runs Debian 13's program with its own libraries.
+///
+/// # Errors
+/// debootstrap fails.
+pub fn emulator() -> Result<PathBuf> {
+    const WRAPPER: &str = r#"#!/bin/sh
+        usr=$(dirname "$0")/release/usr; libraries=$usr/lib/x86_64-linux-gnu
+        QEMU_MODULE_DIR=$libraries/qemu exec "$usr/bin/ld.so" --library-path "$libraries" \
+            "$usr/bin/qemu-system-x86_64" -L "$usr/share/qemu" -L "$usr/share/seabios" "$@""#;
+    Release::create(WITH_QEMU)?;
+    let script = r#"mkdir -p "$0"; cd "$0"; ln -sfn "../$1" release
+        echo "$2" >qemu-system-x86_64; chmod +x qemu-system-x86_64"#;
+    environment("emulator", script, &[WITH_QEMU, WRAPPER])
 }
 
 /// Returns the directory `name` in the lab's cache. If it does not have exactly these packages yet,

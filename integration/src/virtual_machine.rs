@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use crate::address::machine_address;
 use crate::cgroup::Cgroup;
 use crate::release::{Release, WITH_KERNEL, WITH_SELINUX};
-use crate::{Fleet, Lab, shell, ssh, wait_for};
+use crate::{Fleet, Lab, emulator, shell, ssh, wait_for};
 
 /// The time limit of a boot, a shutdown or a command.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -87,7 +87,7 @@ impl<'lab> VirtualMachine<'lab> {
     /// minutes more, to install Debian.
     ///
     /// # Errors
-    /// debootstrap or qemu is missing, or the machine does not boot.
+    /// debootstrap is missing, or the machine does not boot.
     pub fn create(lab: &'lab Lab, fleet: &Fleet) -> Result<Self> {
         Self::of_release(lab, fleet, WITH_KERNEL, "")
     }
@@ -145,10 +145,8 @@ impl<'lab> VirtualMachine<'lab> {
         ensure!(self.cgroup.is_empty(), "{} runs already", self.name);
         let release = &self.release;
         let shared = self.lab.machine("m1")?.shared_storage();
-        let mut qemu = self
-            .lab
-            .network()
-            .command(&self.cgroup, "qemu-system-x86_64");
+        let program = emulator()?.join("qemu-system-x86_64");
+        let mut qemu = self.lab.network().command(&self.cgroup, program);
         qemu.current_dir(&self.folder)
             .args(QEMU.split_whitespace())
             .args([Path::new("-kernel"), &release.path("/vmlinuz")])

@@ -108,8 +108,8 @@ pub(crate) const LONG_STORIES: Packages = &[
 /// What makes machines of other Debian releases, and the repository of bare machines.
 pub(crate) const RELEASES: Packages = &["debootstrap", "dpkg-dev", "patchelf"];
 
-/// What runs a virtual machine, and makes its disks.
-pub(crate) const VIRTUAL_MACHINE: Packages = &["qemu-system-x86", "e2fsprogs", "binutils"];
+/// What makes the disks of a virtual machine.
+pub(crate) const VIRTUAL_MACHINE: Packages = &["e2fsprogs", "binutils"];
 
 /// What runs the Vagrantfile.
 pub(crate) const VAGRANT: Packages = &["vagrant"];

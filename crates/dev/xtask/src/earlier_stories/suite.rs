@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
+use std::{env, iter};
 
 use anyhow::{Context, Result};
 use integration::{Fleet, Version};
@@ -93,7 +94,14 @@ impl Suite {
             .create(true)
             .append(true)
             .open(self.log(story))?;
-        let status = Command::new(&self.test_program)
+        let mut command = Command::new(&self.test_program);
+        if story.is_in("virtual_machine") {
+            // these stories expect qemu on the search path
+            let path = env::var_os("PATH").unwrap_or_default();
+            let path = iter::once(integration::emulator()?).chain(env::split_paths(&path));
+            command.env("PATH", env::join_paths(path)?);
+        }
+        let status = command
             .args(["--exact", &story.0])
             .current_dir(self.source.join("integration"))
             .env("FLOTILLA_PROFILE", &self.programs)

@@ -24,6 +24,10 @@ pub(super) enum Visits {
 /// server starts its units when it boots, and a cluster only when it has a quorum and their data.
 const COST_OF_A_COLD_START: usize = 30 * REQUESTS_PER_SECOND;
 
+/// How many more instances a request may crash. The front repeats a `GET` whose instance ends, as
+/// earlier releases do, and cannot tell whether that request was the cause.
+const COST_OF_A_REPEATED_REQUEST: usize = 1;
+
 /// A service of the application. The three instances of the site count together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Service {
@@ -102,10 +106,14 @@ impl Harm {
         let mut excesses = Vec::new();
         for service in Service::ALL {
             let [own, plain] = [self, plain].map(|harm| harm.0[service as usize]);
-            let mut figures = vec![
-                ("lost writes", own.lost, plain.lost),
-                ("restarts", own.restarts, plain.restarts),
-            ];
+            let mut figures = vec![("lost writes", own.lost, plain.lost)];
+            let further_restarts = match (kind, service) {
+                (Kind::CrashRequest, Service::Site) => COST_OF_A_REPEATED_REQUEST,
+                _ => 0,
+            };
+            if own.restarts > plain.restarts + further_restarts {
+                figures.push(("restarts", own.restarts, plain.restarts));
+            }
             let is_counted = visits == Visits::Counted || plain.failed == 0;
             if Service::SITES.contains(&service)
                 && is_counted
@@ -205,6 +213,20 @@ mod tests {
         assert_eq!(excesses(Kind::Shutdown, COST_OF_A_COLD_START), 0);
         assert_eq!(excesses(Kind::Shutdown, COST_OF_A_COLD_START + 1), 1);
         assert_eq!(excesses(Kind::Reboot, 1), 1);
+    }
+
+    #[test]
+    fn a_request_may_crash_one_further_instance_of_its_site() {
+        let excesses = |kind, service, restarts| {
+            let (mut cluster, mut plain) = (Harm::default(), Harm::default());
+            plain.of(service).restarts = 1;
+            cluster.of(service).restarts = restarts;
+            cluster.beyond(&plain, kind, Visits::Counted).len()
+        };
+        assert_eq!(excesses(Kind::CrashRequest, Service::Site, 2), 0);
+        assert_eq!(excesses(Kind::CrashRequest, Service::Site, 3), 1);
+        assert_eq!(excesses(Kind::CrashRequest, Service::Redis, 2), 1);
+        assert_eq!(excesses(Kind::Release, Service::Site, 2), 1);
     }
 
     #[test]

@@ -24,6 +24,7 @@ use anyhow::{Context, Result, anyhow};
 use model::MachineId;
 use model::volume::VolumeName;
 use nix::libc::EIO;
+use records::Backoff;
 use volume_plan::{Pass, Pull};
 
 use super::command::{lock, run};
@@ -47,16 +48,19 @@ pub(super) struct Comparison {
     holder: Option<MachineId>,
     running: Option<JoinHandle<Result<Fidelity>>>,
     failures: u32,
+    backoff: Backoff,
     retry_at: Instant,
 }
 
 impl Comparison {
     pub(super) fn new(pull: &Pull) -> Comparison {
         let has_time = pull.pass == Pass::Live && pull.replica.is_none();
+        let [shortest, longest] = RETRY_DELAYS;
         Comparison {
             holder: has_time.then(|| pull.from.clone()),
             running: None,
             failures: 0,
+            backoff: Backoff::new(shortest, longest),
             retry_at: Instant::now(),
         }
     }
@@ -89,9 +93,7 @@ impl Comparison {
         match attempt {
             Ok(thread) => self.running = Some(thread),
             Err(error) => {
-                let [shortest, longest] = RETRY_DELAYS;
-                let delay = shortest.saturating_mul(2_u32.saturating_pow(self.failures));
-                self.retry_at = Instant::now() + delay.min(longest);
+                self.retry_at = Instant::now() + self.backoff.next_delay();
                 self.failures += 1;
                 report(&Report::NotCompared(format!("{error:#}")))?;
             }
@@ -167,10 +169,10 @@ impl PrivateSnapshot {
     fn digest(self) -> io::Result<Digest> {
         let before = space(&self.path)?;
         Digest::of(&self.path, || {
-            let is_filling = space(&self.path)?.is_running_out_since(before);
-            (!is_filling)
-                .then_some(())
-                .ok_or_else(|| io::Error::other("its image is full"))
+            if space(&self.path)?.is_running_out_since(before) {
+                return Err(io::Error::other("its image is full"));
+            }
+            Ok(())
         })
     }
 }

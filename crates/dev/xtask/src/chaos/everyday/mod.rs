@@ -249,8 +249,6 @@ fn play_day(day: Day, sides: [&dyn Side; 2], mut patroni: Option<Patroni<'_>>) -
     }
     ensure!(failures.is_empty(), "failures:\n{}", failures.join("\n"));
     ensure!(!interrupt.received(), "interrupted before the end");
-    println!(
-        "  no more harm than on the plain server, except what a shutdown or a repeated request may cost"
-    );
+    println!("  passed: the cluster stayed within the limits for each event");
     Ok(())
 }

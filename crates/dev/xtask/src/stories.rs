@@ -76,6 +76,11 @@ impl Story {
     pub(crate) fn is_long(&self) -> bool {
         self.is_in("long")
     }
+
+    /// Whether its time limits hold only while no other story runs.
+    pub(crate) fn needs_idle_host(&self) -> bool {
+        self.is_in("alone") || self.is_in("virtual_machine")
+    }
 }
 
 /// Runs the short stories.

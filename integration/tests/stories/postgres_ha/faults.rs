@@ -133,7 +133,11 @@ fn half_an_hour_of_faults_leaves_each_second_restorable() -> Result<()> {
 }
 
 mod long {
-    crate::support::tests! {
-        half_an_hour_of_faults_leaves_each_second_restorable,
+    /// A busy host makes each failover several seconds longer.
+    mod alone {
+        #[test]
+        fn half_an_hour_of_faults_leaves_each_second_restorable() -> anyhow::Result<()> {
+            super::super::half_an_hour_of_faults_leaves_each_second_restorable()
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The parts of `cargo xtask test --all`. Each installs and builds what it needs.
 
-use std::fmt;
 use std::process::Command;
+use std::{fmt, iter};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
@@ -131,11 +131,13 @@ impl Part {
             | Part::Provisioning
             | Part::Upgrades
             | Part::Etcd
-            | Part::OtherStories => stories::run_on(None, &self.prepare_stories()?),
-            // an emulated machine needs a processor of its own
-            Part::VirtualMachines => {
-                let stories = self.prepare_stories()?;
-                all_passed(stories.chunks(1).map(|story| stories::run_on(None, story)))
+            | Part::OtherStories
+            | Part::VirtualMachines => {
+                let stories = self.prepare_stories()?.into_iter();
+                let (alone, together): (Vec<_>, Vec<_>) = stories.partition(Story::needs_idle_host);
+                let runs = iter::once(&together[..]).chain(alone.chunks(1));
+                let runs = runs.filter(|stories| !stories.is_empty());
+                all_passed(runs.map(|stories| stories::run_on(None, stories)))
             }
             Part::SystemdVersions => {
                 let mut selected = stories::select(&stories::list()?, &SYSTEMD_STORIES)?;

@@ -3,6 +3,7 @@
 mod declare;
 pub(crate) mod guide;
 pub(crate) mod new_servers;
+pub(crate) mod replicated;
 pub(crate) mod shared_cluster;
 
 use std::collections::BTreeMap;

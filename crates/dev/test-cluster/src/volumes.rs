@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use model::RecordChange;
-use model::volume::{CopyFailure, InventoryEntry, Replica, VolumeChange, VolumeName, VolumeRecord};
+use model::volume::{
+    CopyFailure, Fidelity, InventoryEntry, Replica, VolumeChange, VolumeName, VolumeRecord,
+};
 
 use crate::{TestCluster, machine_id, unit};
 
@@ -50,11 +52,18 @@ impl TestCluster {
                 record.failures.insert(machine_id(machine), failure);
                 VolumeChange::Volume(name, Some(record))
             }
-            ["replica-on", machine, time] => {
+            ["replica-on", machine, time, ref fidelity @ ..] => {
+                let fidelity = match fidelity {
+                    [] => Fidelity::Exact,
+                    ["uncompared"] => Fidelity::Unknown,
+                    ["damaged"] => Fidelity::Different,
+                    other => panic!("unknown fidelity: {other:?}"),
+                };
                 let replica = Replica {
                     generation: record.unwrap().generation,
                     snapshot: time.parse().unwrap(),
                     complete_until: Duration::from_secs(time.parse().unwrap()),
+                    fidelity,
                     ..Replica::default()
                 };
                 VolumeChange::Replica(name, machine_id(machine), Some(replica))

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::volume::{Access, Lineage, OldKind, VolumeRecord};
+use model::volume::{Access, Fidelity, Lineage, OldKind, VolumeRecord};
 use volume_plan::{
     Claim, Copied, Demand, Directory, Pass, Plan, Pull, Reason, Situation, Source, Step,
     Succession, expired, plan, size_to_grow_to,
@@ -50,6 +50,7 @@ impl World {
             },
             copied: machine.copied,
             replica: machine.disk.snapshot.map(|it| it.state),
+            fidelity: Fidelity::Exact,
             succession: &succession.unwrap_or_default(),
             replicas: Some(&replicas),
             growth: cluster.and_then(|it| size_to_grow_to(it, name, mode)),

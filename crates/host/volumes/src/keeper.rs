@@ -209,6 +209,7 @@ impl Keeper {
         let (volumes, name) = (&self.volumes, &self.name);
         let custody = volumes.ledger.get(name).custody;
         let findings = self.peers.findings(record);
+        let replica = self.pulling.replica();
         let rollback = volumes.registry.last_rollback();
         volume_plan::plan(&Situation {
             machine: &volumes.machine,
@@ -222,7 +223,8 @@ impl Keeper {
             image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
             demand,
             copied: self.pulling.copied,
-            replica: self.pulling.replica().and_then(|replica| replica.state()),
+            replica: replica.and_then(|replica| replica.state()),
+            fidelity: replica.map(|replica| replica.fidelity).unwrap_or_default(),
             succession: &findings.succession,
             replicas: findings.replicas.as_ref(),
             growth: findings.growth,

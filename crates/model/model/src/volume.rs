@@ -12,6 +12,7 @@ mod name;
 mod protection;
 mod records;
 mod refusal;
+mod replica;
 mod size;
 mod ties;
 mod writers;
@@ -24,10 +25,11 @@ pub use lineage::{Lineage, State};
 pub use name::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeName, VolumeNameError};
 pub use protection::{Directory, Level, Protection};
 pub use records::{
-    CopyFailure, InSync, Inventory, InventoryEntry, OldDirectory, OldKind, OutsideLink, Replica,
-    Transfer, VolumeChange, VolumeRecord, VolumeRecords,
+    CopyFailure, InSync, Inventory, InventoryEntry, OldDirectory, OldKind, OutsideLink, Transfer,
+    VolumeChange, VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
+pub use replica::{Fidelity, Replica};
 pub use size::{Shortfall, shortfalls, shortfalls_of};
 pub use ties::{Tied, Ties};
 pub use writers::{Closing, OtherWriter};

@@ -146,16 +146,17 @@ impl Snapshot {
             return Vec::new();
         };
         // Start with the sources of the first volume, and narrow them down: to the sources of each
-        // further volume, then to the machines that could run the unit, then to the newest
-        // replicas. Skip a step that would leave no machine.
+        // further volume, then to the machines that could run the unit, then to the exact replicas,
+        // then to the newest. Skip a step that would leave no machine.
         let could_run = |id: &&MachineId| {
             self.machines
                 .find(id)
                 .is_some_and(|machine| self.failures_on(unit, machine) == Failures::NONE)
         };
         let able = Vec::from_iter(ids.iter().copied().filter(could_run));
+        let exact = self.volumes.records.exact_replicas(first);
         let newest = self.volumes.records.newest_replicas(first);
-        for better in sources.map(|(_, ids)| ids).chain([able, newest]) {
+        for better in sources.map(|(_, ids)| ids).chain([able, exact, newest]) {
             if ids.iter().any(|id| better.contains(id)) {
                 ids.retain(|id| better.contains(id));
             }

@@ -138,7 +138,7 @@ fn record_for_claim(situation: &Situation<'_>, claim: Claim) -> VolumeRecord {
     match (claim.reason, previous) {
         // the replica may lack the last writes of the lost holder, so the operator is warned
         (Reason::Failover, Some(previous)) if !previous.is_complete(claim.base) => {
-            lost_writes::note_failover(&mut next, previous, situation.now);
+            lost_writes::note_failover(&mut next, previous, situation.fidelity, situation.now);
         }
         // an operator has chosen other data, which ends these warnings
         (Reason::Choice, _) if claim.source != Source::InPlace => next.lost_writes.clear(),

@@ -6,14 +6,21 @@
 use std::time::Duration;
 
 use model::MachineId;
-use model::volume::{State, VolumeRecord};
+use model::volume::{Fidelity, State, VolumeRecord};
 
-/// Records in `next` that its failover from `previous` may have lost writes.
-pub(crate) fn note_failover(next: &mut VolumeRecord, previous: &VolumeRecord, now: Duration) {
+/// Records in `next` that its failover from `previous` may have lost writes. `fidelity` is that of
+/// the successor's replica.
+pub(crate) fn note_failover(
+    next: &mut VolumeRecord,
+    previous: &VolumeRecord,
+    fidelity: Fidelity,
+    now: Duration,
+) {
     let holder = previous.machine.clone();
     let earlier = next.lost_writes.insert(holder.clone(), now.as_secs());
-    if earlier.is_some() {
-        // the warning now stands for two failovers, and a comparison can clear only the latest
+    if earlier.is_some() || fidelity != Fidelity::Exact {
+        // Only an operator can end this warning. The earlier holder's check covers one failover,
+        // and shows that the successor had the last snapshot, but not that it had it undamaged.
         next.failed_generations.remove(&holder);
     } else {
         next.failed_generations.insert(holder, previous.generation);
@@ -60,7 +67,7 @@ mod tests {
             state(next.generation, State::END),
         );
         next.lineage = previous.lineage().fork(Some(base), tip);
-        note_failover(&mut next, previous, Duration::ZERO);
+        note_failover(&mut next, previous, Fidelity::Exact, Duration::ZERO);
         next
     }
 
@@ -72,6 +79,15 @@ mod tests {
         assert!(!ends("a", 9), "the replica lacked the last snapshot");
         assert!(!ends("a", 7), "the machine's disk has gone back in time");
         assert!(!ends("c", 8), "another machine has not held the volume");
+    }
+
+    #[test]
+    fn the_warning_stays_if_the_replica_was_never_compared() {
+        let previous = VolumeRecord::new(id("a"), 1, 1);
+        let mut record = fail_over(&previous, "b", 8);
+        record.lost_writes.clear();
+        note_failover(&mut record, &previous, Fidelity::Unknown, Duration::ZERO);
+        assert!(!has_lost_nothing(&record, &id("a"), state(1, 8)));
     }
 
     #[test]

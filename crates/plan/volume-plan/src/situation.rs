@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::MachineId;
-use model::volume::{State, VolumeMode, VolumeRecord};
+use model::volume::{Fidelity, State, VolumeMode, VolumeRecord};
 
 use crate::{Custody, Pass, Succession};
 
@@ -34,6 +34,8 @@ pub struct Situation<'a> {
     pub copied: Copied,
     /// The machine's newest snapshot, if that is known.
     pub replica: Option<State>,
+    /// Whether that snapshot equals the holder's.
+    pub fidelity: Fidelity,
     /// Whether the holder can send its directory, or else whether this machine may take over.
     pub succession: &'a Succession,
     /// The machines that should keep replicas of this machine's directory, if that is known.

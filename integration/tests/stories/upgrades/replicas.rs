@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Version, wait_for};
 
 use super::{install, present, run};
-use crate::eventually::{TIMEOUT, wait_for_text};
-use crate::support::{SLEEP, ensure_undisturbed, running_units, shell};
+use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text};
+use crate::support::{SLEEP, ensure_undisturbed, replicated, running_units, shell};
 
 const CHECKSUM: &str = "cksum </var/lib/db/large";
 
@@ -32,12 +32,8 @@ const SET_ASIDE: &str = "for it in /var/lib/.fleet/db/replaced-*/large; do cksum
 
 /// Starts `db.service` on m2, with the file `large`. Returns its checksum.
 fn start(cluster: &Cluster, megabytes: u32) -> Result<String> {
-    cluster.wait_for_votes()?;
-    cluster.fleetctl("cordon m1 m3")?;
     let unit = "StateDirectory=db\n[X-Fleet]\nVolumeMode=replicate\nVolumeSize=300M\n";
-    cluster.start("db.service", &format!("{SLEEP}{unit}"))?;
-    cluster.fleetctl("uncordon m1 m3")?;
-    cluster.wait_active("db.service")?;
+    replicated::start(cluster, &format!("{SLEEP}{unit}"))?;
     let fill = format!(
         "cd /var/lib/db; truncate -s 1G sparse; ln sparse link
         (echo precious; head -c {megabytes}M /dev/urandom) >new; mv new large"
@@ -125,14 +121,11 @@ fn the_right_data_is_set_aside_after_a_move_to_a_damaged_replica() -> Result<()>
 
 /// The data does not fit into an image twice.
 fn two_damaged_replicas_are_renewed_in_turn() -> Result<()> {
-    const BREAK_CHECKSUM: &str = "set /var/lib/fleet-volumes/*.img
-        for at in $(grep -abo precious $1 | cut -d: -f1); do printf X | dd of=$1 bs=1 seek=$at conv=notrunc,fsync; done
-        set /var/lib/fleet-volumes/*/snapshots/*/large; dd if=$1 iflag=nocache count=0; ! cat $1 >/dev/null";
     const HAS_REPLICA: &str = "ls /var/lib/fleet-volumes/*/snapshots/*.ok";
     run_from_1_6("zeros-both", |cluster, _| {
         let checksum = start(cluster, 160)?;
         damage(cluster, "m1")?;
-        shell(cluster, "m3", BREAK_CHECKSUM)?;
+        replicated::break_checksum(cluster, "m3")?;
         upgrade(cluster, &["m1", "m3", "m2"])?;
         let mut was_unprotected = false;
         wait_for("two new replicas", TIMEOUT, || {
@@ -149,8 +142,32 @@ fn two_damaged_replicas_are_renewed_in_turn() -> Result<()> {
     })
 }
 
+/// The disks have no room for the damaged data, so that neither replica is renewed.
+fn a_damaged_replica_does_not_take_over() -> Result<()> {
+    const SMALL_DISK: &str = "mkdir -p /var/lib/.fleet/db
+        mount -t tmpfs -o size=100M none /var/lib/.fleet/db";
+    run_from_1_6("zeros-lost", |cluster, _| {
+        let checksum = start(cluster, 200)?;
+        for machine in ["m1", "m3"] {
+            shell(cluster, machine, SMALL_DISK)?;
+            damage(cluster, machine)?;
+        }
+        upgrade(cluster, &["m1", "m3", "m2"])?;
+        wait_for_output(cluster, "why db", "its disk cannot take the old data")?;
+        wait_for_output(cluster, "why db", "damaged or differs")?;
+        cluster.machine("m2")?.kill()?;
+        wait_for_output(cluster, "why db", "fleetctl volume adopt")?;
+        wait_for_output(cluster, "why db", "does not take over by itself")?;
+        cluster.machine("m2")?.boot()?;
+        ensure!(cluster.wait_active("db.service")? == "m2");
+        ensure!(shell(cluster, "m2", CHECKSUM)? == checksum);
+        Ok(())
+    })
+}
+
 mod long {
     crate::support::tests! {
+        a_damaged_replica_does_not_take_over,
         the_right_data_is_set_aside_after_a_move_to_a_damaged_replica,
         two_damaged_replicas_are_renewed_in_turn,
     }

@@ -22,18 +22,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use model::MachineId;
-use model::volume::VolumeName;
+use model::volume::{Fidelity, VolumeName};
 use nix::libc::EIO;
 use records::Backoff;
 use volume_plan::{Pass, Pull};
 
 use super::command::{lock, run};
 use super::digest::Digest;
-use super::pool::{COMPARED_PREFIX, Pool};
-use super::snapshots::{Fidelity, Snapshot};
+use super::pool::Pool;
+use super::snapshots::Snapshot;
 use super::{Report, connect, read_line, report, write_line};
 use crate::files::space;
 use crate::protocol::Session;
+
+const COMPARED_PREFIX: &str = "compared-";
 
 /// The shortest and the longest delay after a failed attempt, which may have read all data.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3600)];

@@ -26,8 +26,8 @@ const CHUNK_BYTES: u64 = 1 << 20;
 pub(super) struct Digest([u8; SHA256_OUTPUT_LEN]);
 
 impl Digest {
-    /// Reads a directory that does not change. Calls `check` before each chunk and at the end, and
-    /// stops at its first error.
+    /// Reads a directory that does not change. Calls `check` before each chunk, and stops at its
+    /// first error.
     pub(super) fn of(root: &Path, check: impl Fn() -> io::Result<()>) -> io::Result<Digest> {
         let (mut digest, mut linked) = (Digest::default(), HashMap::new());
         visit_all(root, |path, metadata| {
@@ -50,7 +50,7 @@ impl Digest {
             }
             Ok(())
         })?;
-        check().map(|()| digest)
+        Ok(digest)
     }
 }
 
@@ -125,8 +125,10 @@ mod tests {
 
     #[test]
     fn a_failed_check_gives_no_digest() -> io::Result<()> {
-        let empty = tempfile::tempdir()?;
-        assert!(Digest::of(empty.path(), || Err(io::ErrorKind::NotFound.into())).is_err());
+        let directory = tempfile::tempdir()?;
+        fs::write(directory.path().join("a"), "data")?;
+        let full = || Err(io::ErrorKind::StorageFull.into());
+        assert!(Digest::of(directory.path(), full).is_err());
         Ok(())
     }
 }

@@ -146,15 +146,18 @@ pub(super) fn make_room(place: &Place, pool: &Pool) -> Result<()> {
     Ok(())
 }
 
+/// The states that were set aside within the image.
+pub(super) fn in_image(place: &Place) -> Vec<OldDirectory> {
+    let mut all = place.old_directories();
+    all.retain(|old| Path::new(&old.path).is_symlink());
+    all
+}
+
 /// Moves what was set aside in the image to the machine's disk, as far as that has room. A state
 /// that cannot be read stays.
 pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
     let copy = place.work.join("copying");
-    for old in place
-        .old_directories()
-        .iter()
-        .filter(|old| Path::new(&old.path).is_symlink())
-    {
+    for old in &in_image(place) {
         command::remove(&copy)?;
         let bytes = survey(old.path.as_ref(), Duration::MAX)?.bytes;
         if require_space(&place.work, bytes).is_err() {

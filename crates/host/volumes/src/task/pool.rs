@@ -37,7 +37,6 @@ pub(super) const BACKUP_PREFIX: &str = "backup-";
 pub(super) const READING: &str = "reading";
 pub(super) const DIVERGED: &str = "diverged";
 pub(super) const PART_PREFIX: &str = "part-of-";
-pub(super) const COMPARED_PREFIX: &str = "compared-";
 
 /// The free bytes with which btrfs can still rename a subvolume.
 const HEADROOM: u64 = 16 << 20;
@@ -100,7 +99,7 @@ impl Pool {
         if pool.device().is_none() {
             pool.mount()?;
             // delete temporary subvolumes that a power cut has left; a failure only costs space
-            for prefix in [READING, DIVERGED, PART_PREFIX, COMPARED_PREFIX] {
+            for prefix in [READING, DIVERGED, PART_PREFIX] {
                 pool.names(prefix)?
                     .iter()
                     .for_each(|name| drop(pool.delete(name)));

@@ -10,7 +10,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use model::volume::{Lineage, Replica};
+use model::volume::{Fidelity, Lineage, Replica};
 use os::command;
 use os::program::Run;
 use volume_plan::{Pass, Pull};
@@ -21,11 +21,14 @@ use super::connect::{self, Connection};
 use super::old;
 use super::pool::{NEXT, Pool, SNAPSHOTS};
 use super::send::{FULL, INTERVAL, Message, knows_holes};
-use super::snapshots::{Fidelity, Note, Snapshot};
+use super::snapshots::{Note, Snapshot};
 use super::{DIFFERS, Report, read_line, report, write_line};
 use crate::place::Place;
 use crate::protocol::{Reading, Session};
 use crate::{images, unix_time};
+
+const FULL_OF_OLD_DATA: &str = "its image is full, and its disk cannot take the old data in the \
+    image; free space there, or delete that data with \"fleetctl volume remove --old\"";
 
 struct Receiver<'a> {
     place: &'a Place,
@@ -95,6 +98,7 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
         old::move_out_of_image(place)?;
         pool.free_space_beside(pool.snapshots()?.pop())?;
         report(&Report::Obstructed)?;
+        ensure!(old::in_image(place).is_empty(), FULL_OF_OLD_DATA);
         bail!(FULL);
     }
     result
@@ -135,10 +139,14 @@ impl Receiver<'_> {
             // prune at once: a failover takes the snapshot with the highest name, which must not be
             // a diverged one
             self.pool.prune(newest)?;
-            let replica = Replica::of(self.pool.state(newest), complete_until);
-            report(&Report::Replica(Replica { current, ..replica }))?;
+            let fidelity = self.compare(&mut comparison, confirmed)?;
+            report(&Report::Replica(Replica {
+                current,
+                fidelity,
+                ..Replica::of(self.pool.state(newest), complete_until)
+            }))?;
             let is_recent = unix_time().saturating_sub(complete_until) < 10 * INTERVAL;
-            match self.compare(&mut comparison, confirmed)? {
+            match fidelity {
                 // the next attempt replaces it
                 Fidelity::Different if self.pull.may_drop => bail!(DIFFERS),
                 Fidelity::Different => report(&Report::Differs)?,

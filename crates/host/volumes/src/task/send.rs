@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use model::MachineId;
-use model::volume::{State, VolumeName};
+use model::volume::{Fidelity, State, VolumeName};
 use os::program::Run;
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
@@ -24,7 +24,7 @@ use super::command::{finish, lock, run};
 use super::connect;
 use super::owners::Owners;
 use super::pool::{LIVE, Pool};
-use super::snapshots::{Fidelity, Snapshot};
+use super::snapshots::Snapshot;
 use super::source::Source;
 use super::{Report, read_line, report, write_line};
 use crate::place::Volume;

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
-use model::volume::{Replica, State};
+use model::volume::{Fidelity, Replica, State};
 use os::command;
 use os::program::Run;
 use serde::{Deserialize, Serialize};
@@ -49,17 +49,8 @@ pub(super) struct Note {
     pub(super) owners: Owners,
     /// On the holder: the subvolumes within `live` that [`Pool::capture`] has copied into it.
     pub(super) nested: Nested,
+    /// See [`compare`](super::compare).
     pub(super) fidelity: Fidelity,
-}
-
-/// Whether a snapshot equals the holder's, the worst case first; see [`compare`](super::compare).
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Fidelity {
-    /// It differs or cannot be read, or it is based on such a snapshot.
-    Different,
-    #[default]
-    Unknown,
-    Exact,
 }
 
 /// The name of a snapshot. A later one is greater.
@@ -154,7 +145,10 @@ impl Pool {
 
     /// Describes the newest snapshot.
     pub(super) fn replica(&self) -> Result<Replica> {
-        let describe = |snapshot| Replica::of(self.state(snapshot), self.complete_until(snapshot));
+        let describe = |snapshot| Replica {
+            fidelity: self.note(snapshot).fidelity,
+            ..Replica::of(self.state(snapshot), self.complete_until(snapshot))
+        };
         Ok(self.snapshots()?.pop().map(describe).unwrap_or_default())
     }
 

@@ -36,6 +36,8 @@ pub enum Gap {
     ReplicaFails(MachineId, String),
     /// A machine has no snapshot of the present generation yet.
     ReplicaIncomplete(MachineId),
+    /// A replica differs from the holder's data.
+    ReplicaDiffers(MachineId),
     /// A replica has this age, which is too high for a failover.
     ReplicaBehind(MachineId, Duration),
     /// This volume must fail over to the same machine, and has no recent replica there.
@@ -106,6 +108,10 @@ impl Gap {
             Gap::ReplicaFails(id, problem) => {
                 format!("Machine {} cannot replicate {name}: {problem}.", id.short())
             }
+            Gap::ReplicaDiffers(id) => format!(
+                "The replica of {name} on machine {} is damaged, and does not take over by itself.",
+                id.short()
+            ),
             Gap::ReplicaIncomplete(id) => format!(
                 "The replica of {name} on machine {} is not complete yet.",
                 id.short()

@@ -10,8 +10,8 @@ use std::time::Duration;
 use unitfile::UnitName;
 
 use super::{
-    BackupRecord, Gap, InventoryEntry, Replica, VolumeMode, VolumeName, VolumeRecord, Volumes,
-    shortfalls,
+    BackupRecord, Fidelity, Gap, InventoryEntry, Replica, VolumeMode, VolumeName, VolumeRecord,
+    Volumes, shortfalls,
 };
 use crate::condition::Subject;
 use crate::enum_names::names;
@@ -224,6 +224,9 @@ impl<'a> Directory<'a> {
                 return None;
             }
             match self.replicas().find(|(other, _)| *other == machine) {
+                Some((_, replica)) if replica.fidelity == Fidelity::Different => {
+                    Some(Gap::ReplicaDiffers(id))
+                }
                 Some((_, replica)) => Some(Gap::ReplicaBehind(id, replica.age(now))),
                 None => Some(Gap::ReplicaIncomplete(id)),
             }

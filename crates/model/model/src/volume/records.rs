@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::{BackupRecord, KEEP_MOVED, Lineage, State, VolumeName};
+use super::{BackupRecord, Fidelity, KEEP_MOVED, Lineage, Replica, State, VolumeName};
 use crate::encoding::{is_default, millis, optional_millis};
 use crate::{Cluster, MachineId, SharedMap, UnknownFields};
 
@@ -224,74 +224,6 @@ pub struct CopyFailure {
     pub until: Duration,
 }
 
-/// The record `replica/<machine>/<volume>`: a snapshot that is on the machine's disk. It exists while
-/// the machine is registered.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Replica {
-    /// See [`State::origin`].
-    #[serde(skip_serializing_if = "is_default")]
-    pub origin: u64,
-    /// See [`State::branch`].
-    #[serde(skip_serializing_if = "is_default")]
-    pub branch: u64,
-    /// The generation of the snapshot; 0 if the machine has none.
-    pub generation: u64,
-    /// The number of the snapshot. A later one has a higher number.
-    pub snapshot: u64,
-    /// The replica has all writes before this time, since the Unix epoch.
-    #[serde(with = "millis")]
-    pub complete_until: Duration,
-    /// Whether the holder keeps confirming that nothing was written since.
-    #[serde(skip_serializing_if = "is_default")]
-    pub current: bool,
-    /// While the holder is down: for how long it ran without this replica getting its writes.
-    #[serde(with = "optional_millis", skip_serializing_if = "is_default")]
-    pub loss: Option<Duration>,
-    /// Why the machine gets no further snapshots.
-    #[serde(skip_serializing_if = "is_default")]
-    pub problem: String,
-}
-
-impl Replica {
-    /// The state of the snapshot, if the machine has one.
-    pub fn state(&self) -> Option<State> {
-        (self.generation > 0).then_some(State {
-            origin: self.origin,
-            generation: self.generation,
-            branch: self.branch,
-            snapshot: self.snapshot,
-        })
-    }
-
-    /// Describes a snapshot that has all writes before a time.
-    pub fn of(state: State, complete_until: Duration) -> Replica {
-        Replica {
-            origin: state.origin,
-            generation: state.generation,
-            branch: state.branch,
-            snapshot: state.snapshot,
-            complete_until,
-            ..Replica::default()
-        }
-    }
-
-    /// The period of writes that a failover to this replica may lose: the measured loss while the holder
-    /// is down, and otherwise the age.
-    fn possible_loss(&self, now: Duration) -> Duration {
-        self.loss.unwrap_or(self.age(now))
-    }
-
-    /// How long ago the replica was last known to have all writes.
-    pub fn age(&self, now: Duration) -> Duration {
-        if self.current {
-            Duration::ZERO
-        } else {
-            now.saturating_sub(self.complete_until)
-        }
-    }
-}
-
 /// The record `inventory/<machine>`: the volumes on a machine's disks. It outlives the registration.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -467,7 +399,7 @@ impl VolumeRecords {
 
     /// The replicas on which a volume could continue. One of an earlier generation counts if the present
     /// generation descends from it and its loss is known, as when a successor dies before its first
-    /// snapshot.
+    /// snapshot. One that differs from the holder's data does not count.
     fn usable_replicas(&self, name: &VolumeName) -> impl Iterator<Item = (&MachineId, &Replica)> {
         let replicated = self.managed(name).filter(|record| record.has_image());
         let lineage = replicated.map(VolumeRecord::lineage).unwrap_or_default();
@@ -481,7 +413,8 @@ impl VolumeRecords {
                         && replica.loss.is_some()
                         && replica.state().is_some_and(|state| lineage.includes(state))
                 });
-        self.replicas_of(name).chain(ancestors)
+        let all = self.replicas_of(name).chain(ancestors);
+        all.filter(|(_, replica)| replica.fidelity != Fidelity::Different)
     }
 
     /// The machines that may continue when the holder is lost. A replica qualifies if it has all
@@ -509,6 +442,13 @@ impl VolumeRecords {
         with_highest(
             replicas.map(|(machine, replica)| ((replica.generation, replica.snapshot), machine)),
         )
+    }
+
+    /// The machines whose replicas are known to equal the holder's data.
+    pub fn exact_replicas(&self, name: &VolumeName) -> Vec<&MachineId> {
+        let replicas = self.usable_replicas(name);
+        let exact = replicas.filter(|(_, replica)| replica.fidelity == Fidelity::Exact);
+        exact.map(|(machine, _)| machine).collect()
     }
 
     /// Whether a machine has said that it has btrfs.

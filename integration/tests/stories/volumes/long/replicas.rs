@@ -3,9 +3,10 @@
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster};
 
-use super::sequences::{start, unit, wait_for_files, write};
+use super::sequences::{unit, wait_for_files, write};
 use super::shell;
 use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::replicated::{break_checksum, start};
 use crate::support::{run_story, wait_until_moved};
 
 /// `btrfs receive` then finds no parent for a difference.
@@ -164,9 +165,6 @@ fn a_full_volume_is_restored() -> Result<()> {
 
 #[test]
 fn a_damaged_block_is_neither_restored_nor_copied() -> Result<()> {
-    const DAMAGE: &str = "set /var/lib/fleet-volumes/*.img
-        for at in $(grep -abo precious $1 | cut -d: -f1); do printf X | dd of=$1 bs=1 seek=$at conv=notrunc,fsync; done
-        find /var/lib/fleet-volumes -name large -exec dd if={} iflag=nocache count=0 ';'; ! cat /var/lib/db/large";
     run_story("volume-rot", 3, Backing::EmbeddedStore, |cluster| {
         start(cluster, &unit("", ""))?;
         let sum = shell(
@@ -176,7 +174,7 @@ fn a_damaged_block_is_neither_restored_nor_copied() -> Result<()> {
         )?;
         write(cluster, "m2", "first", &["m1", "m3"])?;
         cluster.fleetctl("volume backup db")?;
-        shell(cluster, "m2", DAMAGE)?;
+        break_checksum(cluster, "m2")?;
         shell(cluster, "m3", BREAK_PARENTS)?;
         write(cluster, "m2", "second", &["m1"])?;
         wait_for_output(cluster, "why db", "cannot read all its data")?;

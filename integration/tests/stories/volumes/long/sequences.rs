@@ -5,22 +5,13 @@ use integration::{Backing, Cluster};
 
 use super::{REPLICATE, shell};
 use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::replicated::start;
 use crate::support::{SLEEP, ensure_failed_with, run_story, wait_until_moved};
 
 pub(super) fn unit(service: &str, options: &str) -> String {
     format!(
         "{SLEEP}StateDirectory=db\n{service}\n[X-Fleet]\nUpdateSettleSec=1\n{REPLICATE}\n{options}\n"
     )
-}
-
-/// Starts `db.service` on m2.
-pub(super) fn start(cluster: &Cluster, unit: &str) -> Result<()> {
-    cluster.wait_for_votes()?;
-    cluster.fleetctl("cordon m1 m3")?;
-    cluster.start("db.service", unit)?;
-    cluster.fleetctl("uncordon m1 m3")?;
-    cluster.wait_active("db.service")?;
-    cluster.wait_for_replicas("db")
 }
 
 /// Writes a file on the holder, and waits until these machines have it in a complete snapshot.

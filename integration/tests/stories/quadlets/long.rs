@@ -345,7 +345,11 @@ fn the_check_of_podman_does_not_end_the_pause_of_a_writer() -> Result<()> {
 
         machines.iter().try_for_each(Machine::cut)?;
         let jobs = || holder.read(["systemctl", "list-jobs", "--full"]);
-        wait_for_text(&["fleet:pause-", id.trim(), "waiting"], jobs)?;
+        wait_for_text(&["fleet:pause-"], jobs)?;
+        // the next check waits for the pause, unless the pause has caught a check in progress
+        let checks = format!("{}*.service", id.trim());
+        let pending = || holder.read(["systemctl", "list-units", "--full", &checks]);
+        wait_for_text(&[id.trim()], pending)?;
         let last_checks = inspect("{{.State.Health.Log}}")?;
         machines.iter().try_for_each(Machine::heal)?;
         wait_for_output(cluster, "events db", "resumed")?;

@@ -144,6 +144,22 @@ fn services_find_the_ready_instances_by_name() -> Result<()> {
                 "SRV",
             ])
         })?;
-        wait_for_text(&["REFUSED"], || m1.read(["dig", &server, "www.corp.test"])).map(drop)
+        wait_for_text(&["REFUSED"], || m1.read(["dig", &server, "www.corp.test"]))?;
+
+        // only new addresses are a reason to close the socket
+        let opened = || {
+            m2.read([
+                "systemctl",
+                "show",
+                "--property=InvocationID",
+                "fleet-names.socket",
+            ])
+        };
+        let before = opened()?;
+        let upgrade = "file=/run/systemd/system/fleet-names.socket; echo '# outdated' >>$file
+            systemctl restart fleet; ! grep outdated $file";
+        m2.read(["sh", "-ec", upgrade])?;
+        ensure!(opened()? == before, "the socket was closed");
+        Ok(())
     })
 }

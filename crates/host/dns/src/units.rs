@@ -80,13 +80,14 @@ impl NameUnits {
     /// Writes and starts the units. Returns whether the server's socket listens.
     async fn try_install(&self, systemd: &dyn Systemd) -> io::Result<bool> {
         self.write_files()?;
-        let replaced = own_services::install(&self.all_definitions()).await?;
+        let socket_moves = self.socket_moves();
+        own_services::install(&self.all_definitions()).await?;
         self.release_former_names(systemd).await?;
         if self.add_aliases(systemd).await? {
             systemd.reload().await.map_err(io::Error::other)?;
         }
         // a socket listens at its new addresses only after a stop
-        if replaced.contains(&table::NAMES_SOCKET) {
+        if socket_moves {
             stop(systemd, &[SERVER_SOCKET, table::NAMES.name]).await?;
         }
         let job = systemd.start(&unit(SERVER_SOCKET)?).await;
@@ -191,24 +192,41 @@ impl NameUnits {
             .join(format!("{RESOLVED}.wants/{RESOLVED_LINK_SERVICE}"))
     }
 
-    /// The unit files that can be updated with just a reload and a restart: all but the server's
-    /// socket. Empty if any unit is not installed yet.
+    /// The unit files that can be updated with just a reload and a restart: all but a socket that
+    /// moves. Empty if any unit is not installed yet.
     pub fn definitions(&self) -> Vec<Definition> {
         let mut units = Vec::from(self.all_definitions());
         let is_complete = units
             .iter()
             .all(|unit| own_services::is_installed(unit.service));
-        units.retain(|unit| is_complete && unit.service != table::NAMES_SOCKET);
+        let socket_moves = self.socket_moves();
+        units.retain(|unit| is_complete && !(socket_moves && unit.service == table::NAMES_SOCKET));
         units
+    }
+
+    /// Whether the server's socket is installed with other addresses. Nothing else is worth its
+    /// stop, because the front finds no instance until the server runs again.
+    fn socket_moves(&self) -> bool {
+        let wanted = listen_lines(&self.server_addresses());
+        own_services::installed_text(table::NAMES_SOCKET).is_some_and(|text| {
+            let installed = text.lines().filter(|line| line.starts_with("Listen"));
+            installed.ne(wanted.lines())
+        })
+    }
+
+    fn server_addresses(&self) -> Vec<SocketAddr> {
+        [&[SERVER_ADDRESS], self.addresses.as_slice()].concat()
     }
 
     fn all_definitions(&self) -> [Definition; 10] {
         let server = format!("Name server for {DOMAIN}");
         let resolver = format!("Resolver of the services that use {DOMAIN}");
         let relay = format!("Relay of the units that use {DOMAIN}");
-        let addresses = [&[SERVER_ADDRESS], self.addresses.as_slice()].concat();
         [
-            (table::NAMES_SOCKET, socket(&server, &addresses)),
+            (
+                table::NAMES_SOCKET,
+                socket(&server, &self.server_addresses()),
+            ),
             (table::NAMES, self.service(&server, "serve-names")),
             (
                 table::RESOLVER_SOCKET,
@@ -337,11 +355,16 @@ pub fn is_alias(path: &Path) -> bool {
 /// The unit file of a socket for UDP and TCP. `FreeBind=` allows an address that the machine gets
 /// later, such as that of a unit.
 fn socket(description: &str, addresses: &[SocketAddr]) -> String {
-    let header =
-        format!("[Unit]\nDescription={description}\n[Socket]\nFreeBind=yes\nReceiveBuffer=1M\n");
+    format!(
+        "[Unit]\nDescription={description}\n[Socket]\nFreeBind=yes\nReceiveBuffer=1M\n{}",
+        listen_lines(addresses)
+    )
+}
+
+fn listen_lines(addresses: &[SocketAddr]) -> String {
     let listen =
         |text, address| format!("{text}ListenDatagram={address}\nListenStream={address}\n");
-    addresses.iter().fold(header, listen)
+    addresses.iter().fold(String::new(), listen)
 }
 
 /// The path unit that starts [`ROUTE_SERVICE`] when the servers of systemd-resolved change.

@@ -27,13 +27,13 @@ pub struct Definition {
     pub text: String,
 }
 
-/// Writes unit files, with at most one reload. Returns the services whose files were replaced, and
-/// begins to restart those of them that run, as their [`OnChange`] says.
+/// Writes unit files, with at most one reload. Begins to restart the running services whose files
+/// were replaced, as their [`OnChange`] says.
 #[boxed::future]
-pub async fn install(definitions: &[Definition]) -> io::Result<Vec<&'static OwnService>> {
+pub async fn install(definitions: &[Definition]) -> io::Result<()> {
     let (mut replaced, mut must_reload) = (Vec::new(), false);
     for Definition { service, text } in definitions {
-        let present = fs::read_to_string(path(service)).ok();
+        let present = installed_text(service);
         if present.as_ref() == Some(text) {
             continue;
         }
@@ -53,8 +53,7 @@ pub async fn install(definitions: &[Definition]) -> io::Result<Vec<&'static OwnS
     };
     // ignore a failure: systemd refuses to signal a service that it has not loaded
     let _ = for_all(&["kill"], &with(OnChange::Terminate)).await;
-    for_all(&["try-restart", "--no-block"], &with(OnChange::Restart)).await?;
-    Ok(replaced)
+    for_all(&["try-restart", "--no-block"], &with(OnChange::Restart)).await
 }
 
 /// Stops and removes those of the services that are installed.
@@ -115,6 +114,11 @@ pub async fn start_transient(
 /// Whether the machine has the unit file of a service.
 pub fn is_installed(service: &OwnService) -> bool {
     path(service).exists()
+}
+
+/// The unit file that the machine has for a service.
+pub fn installed_text(service: &OwnService) -> Option<String> {
+    fs::read_to_string(path(service)).ok()
 }
 
 /// Runs systemctl(1).

@@ -47,7 +47,7 @@ pub(crate) fn run_story(
 }
 
 /// Runs a story. An error includes the logs of every fleetd.
-fn run_on(
+pub(crate) fn run_on(
     cluster: &mut Cluster,
     name: &str,
     backing: Backing,

@@ -30,6 +30,10 @@ pub(crate) const HOME: &str = "/run/fleet-front";
 /// The stamp of the program that was started, and its port for HTTP.
 const STARTED: &str = "/run/fleet/front-started.json";
 
+/// A reload opens new sockets on Caddy's ports, and closes the old ones. With this setting, the
+/// kernel passes their waiting connections on, and does not reset them. Linux has it since 5.14.
+const PASS_CONNECTIONS_ON: &str = "/proc/sys/net/ipv4/tcp_migrate_req";
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The settings of a check. It has the front's rights, or it would accept files that the front cannot
@@ -160,6 +164,10 @@ impl Program {
     }
 
     async fn reload(&self) -> io::Result<()> {
+        // leave it on, because a handshake can end long after the reload
+        if let Err(error) = fs::write(PASS_CONNECTIONS_ON, "1") {
+            tracing::debug!(%error, "the reload of Caddy may reset connections");
+        }
         // reload from a service, because fleetd may not write to the socket of another user
         let line = [&self.path, "reload", "--config", NEXT_CONFIGURATION];
         let ended = Task::new("Reload the front", &line)

@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster};
+use integration::{Backing, Cluster, Lab, wait_for};
 
 use super::routing::expect;
 use super::{enable, get};
-use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{ensure_failed_with, run_story, shell};
+use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text};
+use crate::support::{ensure_failed_with, fleet, run_on, run_story, shell};
 
 const URL: &str = "http://frail.test";
 
@@ -239,4 +239,38 @@ mod long {
         no_declaration_closes_the_front_and_a_firewall_that_does_is_reported,
         two_sites_share_a_server_of_the_machine_but_a_silent_port_is_no_site,
     }
+}
+
+#[test]
+fn a_reload_of_caddy_resets_no_connection() -> Result<()> {
+    const VISITORS: &str = "systemd-run --unit=visitors curl --no-progress-meter --fail \
+        --fail-early --parallel --parallel-immediate --parallel-max 20 --header Connection:close \
+        --output /dev/null 'localhost/healthz?[1-999999999]'";
+    const RELOADS: &str = "journalctl --unit=fleet:front | grep -c 'load complete'";
+    // only these machines may write to `/proc/sys/net`, as real ones do
+    let lab = Lab::unique("front-reloads")?.with_docker()?;
+    let mut cluster = Cluster::boot(lab, 1, Backing::EmbeddedStore, &fleet()?)?;
+    run_on(
+        &mut cluster,
+        "front-reloads",
+        Backing::EmbeddedStore,
+        |cluster| {
+            enable(cluster)?;
+            write_site(cluster, "v1 0.0.0.0")?;
+            cluster.fleetctl("apply frail")?;
+            shell(cluster, "m1", VISITORS)?;
+            for log in ["yes", "no"].repeat(5) {
+                let reloads = || shell(cluster, "m1", RELOADS).unwrap_or_default();
+                let before = reloads();
+                cluster.fleetctl(&format!("cluster front set frail.test --access-log {log}"))?;
+                wait_for("a reload", TIMEOUT, || {
+                    ensure!(reloads() != before, "Caddy has not reloaded");
+                    Ok(())
+                })?;
+            }
+            let visitors = shell(cluster, "m1", "systemctl is-active visitors");
+            ensure!(visitors.is_ok(), "{}", cluster.journals("visitors"));
+            Ok(())
+        },
+    )
 }

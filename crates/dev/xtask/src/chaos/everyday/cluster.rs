@@ -3,11 +3,12 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, Lab, Machine};
+use integration::{Backing, Cluster, Lab, Machine, wait_for};
 
 use super::application::{
     FAILING_UNIT, FIRST_VERSION, POSTGRES, POSTGRES_PROGRAM, REDIS, SITE_PROGRAM, UNIT_FILES,
 };
+use super::measure::RECOVERY_LIMIT;
 use super::side::Side;
 use super::upgrade::Programs;
 use crate::bench::site;
@@ -22,6 +23,24 @@ impl ClusterSide {
         let lab = Lab::unique("everyday")?.with_docker()?;
         let cluster = Cluster::boot(lab, machines, Backing::EmbeddedStore, programs.first())?;
         Ok(ClusterSide { cluster, programs })
+    }
+
+    /// Waits until no unit is about to return to its machine. Units return one at a time, and only
+    /// the records show those that wait for their turn.
+    fn wait_for_returns(&self) -> Result<()> {
+        let records = |kind: &str| {
+            let prefix = format!("/_coreos.com/fleet/{kind}/");
+            let output = self.cluster.etcdctl(&["get", "--prefix", &prefix])?;
+            ensure!(output.status.success(), "cannot read {prefix}");
+            Ok(String::from_utf8(output.stdout)?)
+        };
+        wait_for("the return of the units", RECOVERY_LIMIT, || {
+            // in this order, because a unit passes from the first record to the second
+            let (displaced, moves) = (records("displaced")?, records("move")?);
+            ensure!(!displaced.contains(r#""returns":true"#), "{displaced}");
+            ensure!(moves.is_empty(), "{moves}");
+            Ok(())
+        })
     }
 }
 
@@ -88,6 +107,7 @@ impl Side for ClusterSide {
     fn wait_until_complete(&self) -> Result<()> {
         let machines = self.lab().machines().len();
         self.cluster.wait_for_members(machines)?;
+        self.wait_for_returns()?;
         if machines >= 3 {
             self.cluster.wait_for_votes()?;
             self.cluster.wait_for_replicas(POSTGRES)?;

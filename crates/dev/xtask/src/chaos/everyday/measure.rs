@@ -22,7 +22,7 @@ use crate::chaos::observe::now;
 /// lease and than the limit of a request. Later harm counts for the next event.
 const STEADY_TIME: Duration = Duration::from_secs(6);
 
-const RECOVERY_LIMIT: Duration = Duration::from_secs(180);
+pub(super) const RECOVERY_LIMIT: Duration = Duration::from_secs(180);
 
 pub(super) struct Meter<'a> {
     side: &'a dyn Side,

@@ -30,8 +30,8 @@ pub(super) trait Side: Sync {
     /// Installs Flotilla's final programs on a machine, and restarts fleetd.
     fn upgrade(&self, machine: &Machine) -> Result<()>;
 
-    /// Waits until a cluster has all its members, voters and replicas again. The plain server has
-    /// nothing to wait for.
+    /// Waits until a cluster has all its members, voters and replicas again, and its units have
+    /// returned. The plain server has nothing to wait for.
     fn wait_until_complete(&self) -> Result<()>;
 }
 

@@ -347,9 +347,12 @@ fn the_check_of_podman_does_not_end_the_pause_of_a_writer() -> Result<()> {
         let jobs = || holder.read(["systemctl", "list-jobs", "--full"]);
         wait_for_text(&["fleet:pause-"], jobs)?;
         // the next check waits for the pause, unless the pause has caught a check in progress
-        let checks = format!("{}*.service", id.trim());
-        let pending = || holder.read(["systemctl", "list-units", "--full", &checks]);
-        wait_for_text(&[id.trim()], pending)?;
+        let caught = format!(
+            "systemctl list-jobs --full | grep '{id}.* waiting' ||
+            systemctl list-units --full --state=running '{id}*.service' | grep {id}",
+            id = id.trim()
+        );
+        wait_for_text(&[id.trim()], || holder.read(["sh", "-c", &caught]))?;
         let last_checks = inspect("{{.State.Health.Log}}")?;
         machines.iter().try_for_each(Machine::heal)?;
         wait_for_output(cluster, "events db", "resumed")?;

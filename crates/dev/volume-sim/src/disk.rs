@@ -73,6 +73,7 @@ impl Disk {
                 since,
                 state,
                 written: None,
+                damaged: false,
             },
             data,
         ));

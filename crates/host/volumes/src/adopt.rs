@@ -72,6 +72,7 @@ impl Volumes {
                     machine: self.machine.clone(),
                     state: old.state,
                     written: old.written,
+                    is_damaged: old.damaged,
                     location: Location::Old(old),
                 })
             }
@@ -132,6 +133,7 @@ impl Volumes {
             location: Location::Directory,
             state: self.ledger.get(name).custody.state(),
             written: None,
+            is_damaged: false,
         }
     }
 }

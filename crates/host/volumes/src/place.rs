@@ -72,6 +72,8 @@ pub(crate) struct Label {
     pub(crate) written: Option<u64>,
     /// See [`OldDirectory::since`], for a directory that has left the image and got a later name.
     pub(crate) since: Option<u64>,
+    /// See [`OldDirectory::damaged`].
+    pub(crate) damaged: bool,
     /// A snapshot that had the same content when the directory was set aside.
     pub(crate) same_as: Option<State>,
 }
@@ -210,6 +212,7 @@ fn read_old_directory(path: &Path) -> Option<OldDirectory> {
     Some(OldDirectory {
         state: label.state,
         written: label.written,
+        damaged: label.damaged,
         path: path.to_str()?.to_owned(),
         kind: kinds.find(|known| known.as_str() == kind)?,
         since: label.since.or(time_in_name.parse().ok())?,

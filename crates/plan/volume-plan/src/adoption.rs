@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use model::volume::{OldDirectory, OldKind, State, VolumeName};
+use model::volume::{Fidelity, OldDirectory, OldKind, State, VolumeName};
 use model::{Cluster, Machine, MachineId, Requirements};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
@@ -21,6 +21,8 @@ pub struct Found {
     pub state: Option<State>,
     /// The time of its data, if that is known, in seconds since the Unix epoch.
     pub written: Option<u64>,
+    /// Whether it is, or was, a replica that differs from the holder's data.
+    pub is_damaged: bool,
 }
 
 /// Where a machine has a state.
@@ -34,14 +36,16 @@ pub enum Location {
     Old(OldDirectory),
 }
 
-/// A greater rank is newer. No state ranks below one of its ancestors. Of two that have diverged,
-/// the later generation is newer: the units have used it last.
+/// A greater rank is newer. No intact state ranks below one of its ancestors. Of two that have
+/// diverged, the later generation is newer: the units have used it last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     /// Nothing is known of its descent, so the time of its last use decides.
     Unrelated(u64),
     Known {
         generation: u64,
+        /// Damaged data ranks below all other states of its generation.
+        is_intact: bool,
         snapshot: u64,
     },
     /// The directory that the units would use without this command. An unmanaged volume may have
@@ -70,7 +74,7 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
 fn ranked_states(cluster: &Cluster, name: &VolumeName) -> Vec<(Rank, Found)> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
     let origin = records.all.get(name).map(|record| record.origin);
-    let rank = |state: Option<State>, time| {
+    let rank = |state: Option<State>, time, is_damaged: bool| {
         // The origin tells this volume from one with the same name in another cluster, whose
         // generations are not comparable. A snapshot of 1.3.0 has the origin 0, which matches any.
         let is_related =
@@ -78,29 +82,42 @@ fn ranked_states(cluster: &Cluster, name: &VolumeName) -> Vec<(Rank, Found)> {
         let state = state.filter(is_related);
         state.map_or(Rank::Unrelated(time), |state| Rank::Known {
             generation: state.generation,
+            is_intact: !is_damaged,
             snapshot: state.snapshot,
         })
     };
     let mut all = Vec::new();
     for machine in cluster.machines.keys() {
+        let replica = records
+            .replicas
+            .get(name)
+            .and_then(|replicas| replicas.get(machine));
+        let differs = replica.is_some_and(|replica| replica.fidelity == Fidelity::Different);
         let mut add = |rank, location, state, written| {
+            let is_damaged = match &location {
+                Location::Directory => false,
+                Location::Replica => differs,
+                Location::Old(old) => old.damaged,
+            };
             all.push((
                 rank,
                 Found {
                     machine: machine.clone(),
+                    is_damaged,
                     location,
                     state,
                     written,
                 },
             ));
         };
-        let replica = records
-            .replicas
-            .get(name)
-            .and_then(|replicas| replicas.get(machine));
         if let Some(replica) = replica.filter(|replica| replica.state().is_some()) {
             let (state, time) = (replica.state(), replica.complete_until.as_secs());
-            add(rank(state, time), Location::Replica, state, Some(time));
+            add(
+                rank(state, time, differs),
+                Location::Replica,
+                state,
+                Some(time),
+            );
         }
         let inventory = records.inventories.get(machine);
         let entry = inventory.and_then(|inventory| inventory.volumes.get(name));
@@ -124,7 +141,7 @@ fn ranked_states(cluster: &Cluster, name: &VolumeName) -> Vec<(Rank, Found)> {
         }
         for old in entry.iter().flat_map(|entry| &entry.old) {
             add(
-                rank(old.state, old.since),
+                rank(old.state, old.since, old.damaged),
                 Location::Old(old.clone()),
                 old.state,
                 old.written,

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use model::volume::{
-    Inventory, InventoryEntry, OldDirectory, OldKind, Replica, State, VolumeChange, VolumeName,
-    VolumeRecord, shortfalls,
+    Fidelity, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, State, VolumeChange,
+    VolumeName, VolumeRecord, shortfalls,
 };
 use model::{Cluster, Machine, MachineId, RecordChange};
 use volume_plan::space::Reservation;
@@ -123,7 +123,13 @@ impl Player {
                     Some(replica),
                 ));
             }
-            [kind @ ("moved" | "replaced"), machine, it, "day", day] => {
+            [
+                kind @ ("moved" | "replaced" | "damaged"),
+                machine,
+                it,
+                "day",
+                day,
+            ] => {
                 self.entry(machine).old.push(OldDirectory {
                     path: format!("{kind} {it}"),
                     kind: if kind == "moved" {
@@ -134,6 +140,7 @@ impl Player {
                     since: number(day) * DAY,
                     state: state(it),
                     written: None,
+                    damaged: kind == "damaged",
                 });
             }
             ["image", machine, size, "room", room] => {
@@ -160,6 +167,7 @@ impl Player {
                 let mut replica = Replica::of(state(it).unwrap(), Duration::ZERO);
                 match *details {
                     ["current"] => replica.current = true,
+                    ["damaged"] => replica.fidelity = Fidelity::Different,
                     ["failing"] => replica.problem = "its image is full".to_owned(),
                     ["loss", seconds] => replica.loss = Some(Duration::from_secs(number(seconds))),
                     _ => {}

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use model::volume::{Lineage, OldDirectory, OldKind, State, VolumeName};
+use model::volume::{Fidelity, Lineage, OldDirectory, OldKind, State, VolumeName};
 use volume_plan::must_set_aside;
 use volume_plan::space::Pressure;
 
@@ -106,8 +106,12 @@ pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> 
         pool.path(&newest.path()),
         pool.path(DIVERGED)
     )?;
-    pool.note(newest).owners.apply(&pool.path(DIVERGED))?;
-    let label = label_of(&pool.path(DIVERGED), Some(state));
+    let note = pool.note(newest);
+    note.owners.apply(&pool.path(DIVERGED))?;
+    let label = Label {
+        damaged: note.fidelity == Fidelity::Different,
+        ..label_of(&pool.path(DIVERGED), Some(state))
+    };
     keep_subvolume(place, pool, DIVERGED, label)
 }
 
@@ -172,6 +176,7 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
             state: old.state,
             written: old.written,
             since: Some(old.since),
+            damaged: old.damaged,
             same_as: None,
         };
         let kept = label_next(place, old.kind, label)?;

@@ -28,7 +28,8 @@ use crate::protocol::{Reading, Session};
 use crate::{images, unix_time};
 
 const FULL_OF_OLD_DATA: &str = "its image is full, and its disk cannot take the old data in the \
-    image; free space there, or delete that data with \"fleetctl volume remove --old\"";
+    image, or that data is unreadable; free space on the disk, or delete the data with \
+    \"fleetctl volume remove --old\"";
 
 struct Receiver<'a> {
     place: &'a Place,

@@ -33,4 +33,7 @@ pub struct VolumeCandidate {
     /// Whether the latest restore, adoption or failover has set it aside.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub previous: bool,
+    /// Whether it is, or was, a replica that differs from the data that it should have copied.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub damaged: bool,
 }

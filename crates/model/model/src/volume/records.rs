@@ -292,6 +292,9 @@ pub struct OldDirectory {
     /// When its data was last written, in seconds since the Unix epoch. It is only shown to people.
     #[serde(default, skip_serializing_if = "is_default")]
     pub written: Option<u64>,
+    /// Whether it was a replica that differed from the holder's data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub damaged: bool,
 }
 
 impl OldDirectory {

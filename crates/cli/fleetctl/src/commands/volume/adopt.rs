@@ -195,9 +195,14 @@ fn describe(state: &VolumeCandidate) -> String {
     };
     let place = state.path.as_deref().unwrap_or("the replica");
     format!(
-        "{place} on {} ({age})",
-        format::short_machine(&state.machine_id)
+        "{place} on {} ({age}){}",
+        format::short_machine(&state.machine_id),
+        damage(state)
     )
+}
+
+fn damage(state: &VolumeCandidate) -> &'static str {
+    if state.damaged { " (damaged)" } else { "" }
 }
 
 fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
@@ -206,11 +211,12 @@ fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
     }
     let rows = all.into_iter().map(|candidate| {
         let time = candidate.time.map(crate::timestamp::format_seconds);
+        let damage = damage(&candidate);
         [
             candidate.volume,
             format::short_machine(&candidate.machine_id),
             format::or_dash(&time.unwrap_or_default()),
-            candidate.path.unwrap_or_else(|| "replica".to_owned()),
+            candidate.path.unwrap_or_else(|| "replica".to_owned()) + damage,
         ]
     });
     output::eprint(&format!(

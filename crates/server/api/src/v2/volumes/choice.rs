@@ -171,6 +171,7 @@ pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidat
                     Location::Old(old) => Some(old.path),
                 },
                 time: found.written,
+                damaged: found.is_damaged,
             })
     });
     Ok(VolumeCandidates {

@@ -1,4 +1,4 @@
-//! The list of the stories that must fail, and what it makes of an outcome.
+//! The list of the stories that must or may fail, and what it makes of an outcome.
 
 use std::collections::BTreeMap;
 use std::{fmt, fs};
@@ -22,6 +22,7 @@ pub(super) enum Verdict {
     Corrected,
     Internals,
     Outdated,
+    Racy,
     Ignored,
     LacksRelease,
     PassedButListed,
@@ -44,6 +45,7 @@ impl ExpectedFailures {
                 (["corrected:", _, ..], _) => reason = Some(Verdict::Corrected),
                 (["internals:", _, ..], _) => reason = Some(Verdict::Internals),
                 (["outdated:", _, ..], _) => reason = Some(Verdict::Outdated),
+                (["racy:", _, ..], _) => reason = Some(Verdict::Racy),
                 ([releases @ .., name], Some(verdict))
                     if !releases.is_empty() && releases.iter().all(is_release) =>
                 {
@@ -58,7 +60,7 @@ impl ExpectedFailures {
                     }
                 }
                 _ => bail!(
-                    "{LIST}:{number}: expected \"corrected: REASON\", \"internals: REASON\" or \"outdated: REASON\", and below it \"RELEASE... STORY\""
+                    "{LIST}:{number}: expected \"corrected:\", \"internals:\", \"outdated:\" or \"racy:\" with a reason, and below it \"RELEASE... STORY\""
                 ),
             }
         }
@@ -67,7 +69,7 @@ impl ExpectedFailures {
 
     pub(super) fn judge(&self, story: &Story, outcome: Outcome) -> Verdict {
         match (outcome, self.0.get(&story.0)) {
-            (Outcome::Passed, None) => Verdict::Passed,
+            (Outcome::Passed, None | Some(Verdict::Racy)) => Verdict::Passed,
             (Outcome::Passed, Some(_)) => Verdict::PassedButListed,
             (Outcome::Failed, None) => Verdict::Failed,
             (Outcome::Failed, Some(&reason)) => reason,
@@ -85,6 +87,7 @@ impl fmt::Display for Verdict {
             Verdict::Corrected => "failed as listed: a corrected wrong result",
             Verdict::Internals => "failed as listed: a test of internals",
             Verdict::Outdated => "failed as listed: fails with its own release too",
+            Verdict::Racy => "failed as listed: lost a race within the story",
             Verdict::Ignored => "not run: ignored by the release",
             Verdict::LacksRelease => "not run: needs \"cargo xtask previous-release\"",
             Verdict::PassedButListed => "PASSED, BUT LISTED AS A FAILURE",

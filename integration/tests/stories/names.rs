@@ -147,14 +147,7 @@ fn services_find_the_ready_instances_by_name() -> Result<()> {
         wait_for_text(&["REFUSED"], || m1.read(["dig", &server, "www.corp.test"]))?;
 
         // only new addresses are a reason to close the socket
-        let opened = || {
-            m2.read([
-                "systemctl",
-                "show",
-                "--property=InvocationID",
-                "fleet-names.socket",
-            ])
-        };
+        let opened = || m2.property("fleet-names.socket", "InvocationID");
         let before = opened()?;
         let upgrade = "file=/run/systemd/system/fleet-names.socket; echo '# outdated' >>$file
             systemctl restart fleet; ! grep outdated $file";

@@ -233,14 +233,6 @@ fn two_sites_share_a_server_of_the_machine_but_a_silent_port_is_no_site() -> Res
     })
 }
 
-mod long {
-    crate::support::tests! {
-        a_rename_that_the_front_does_not_reach_is_rolled_back,
-        no_declaration_closes_the_front_and_a_firewall_that_does_is_reported,
-        two_sites_share_a_server_of_the_machine_but_a_silent_port_is_no_site,
-    }
-}
-
 #[test]
 fn a_reload_of_caddy_resets_no_connection() -> Result<()> {
     const VISITORS: &str = "systemd-run --unit=visitors curl --no-progress-meter --fail \
@@ -273,4 +265,12 @@ fn a_reload_of_caddy_resets_no_connection() -> Result<()> {
             Ok(())
         },
     )
+}
+
+mod long {
+    crate::support::tests! {
+        a_rename_that_the_front_does_not_reach_is_rolled_back,
+        no_declaration_closes_the_front_and_a_firewall_that_does_is_reported,
+        two_sites_share_a_server_of_the_machine_but_a_silent_port_is_no_site,
+    }
 }

@@ -186,6 +186,12 @@ stories! {
         cluster.wait_for_members(3)?;
         let by_hand = cluster.machine(&victim)?.run(["systemctl", "start", "db.service"])?;
         ensure!(!by_hand.status.success(), "it could be started by hand on {victim}");
+        // the agent catches up in less time than the freeze has lasted
+        integration::wait_for("the removal of the unit", TTL * 4, || {
+            let state = cluster.machine(&victim)?.property("db.service", "LoadState")?;
+            ensure!(state == "not-found", "it is {state} on {victim}");
+            Ok(())
+        })?;
 
         // cut off
         cluster.machine(&active_on)?.cut()?;

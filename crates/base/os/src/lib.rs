@@ -3,6 +3,7 @@
 pub mod file;
 #[cfg(target_os = "linux")]
 pub mod file_watch;
+pub mod pace;
 pub mod parsed_file;
 pub mod program;
 pub mod readable;

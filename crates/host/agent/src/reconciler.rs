@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{Basis, Intent, Intents};
+use os::pace::Pace;
 use records::{Membership, ScheduleWatch};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
@@ -25,9 +26,12 @@ use crate::last_schedule::UnitsToSave;
 use crate::task_result::TaskResult;
 use crate::unit_files::ProvisionalUnits;
 
-/// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
-/// does not keep a processor busy.
-const PAUSE_FACTOR: u32 = 3;
+/// The pause after each reconciliation. The published states do not follow systemd meanwhile.
+const PACE: Pace = Pace {
+    factor: 3,
+    shortest: Duration::ZERO,
+    longest: Duration::from_millis(500),
+};
 /// The loop pauses this much longer for each waiting start after the first, so that one plan
 /// handles the results of several starts.
 const PAUSE_PER_START: Duration = Duration::from_millis(1);
@@ -110,7 +114,7 @@ impl Reconciler {
             let starts = u32::try_from(self.driver.machine.waiting_starts()).unwrap_or(u32::MAX);
             self.agent.publisher.expect_starts(starts);
             let further_starts = starts.saturating_sub(1).min(MAX_COUNTED_STARTS);
-            let pause = started.elapsed() * PAUSE_FACTOR + PAUSE_PER_START * further_starts;
+            let pause = PACE.pause_after(started.elapsed()) + PAUSE_PER_START * further_starts;
             if pause >= MIN_PAUSE {
                 sleep(pause).await;
             }

@@ -14,15 +14,18 @@ use model::names::Zone;
 use model::names::table::{DEMAND, DerivedTable, Entry};
 use model::protocol::NAMES_TABLE;
 use os::file_watch::{AddWatchFlags, FileWatch};
+use os::pace::Pace;
 use records::{Registry, TableWatch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::NameFiles;
 
-/// After each zone, changes are collected for this long.
-const MIN_PAUSE: Duration = Duration::from_millis(50);
-/// In a large cluster, the pause is this many times as long as the work.
-const PAUSE_FACTOR: u32 = 9;
+/// How long changes are collected after each zone.
+pub(crate) const PACE: Pace = Pace {
+    factor: 9,
+    shortest: Duration::from_millis(50),
+    longest: Duration::from_secs(2),
+};
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Waits until the machine has needed the zone since its boot.
@@ -60,7 +63,7 @@ pub async fn publish_zone(registry: Registry, files: NameFiles) -> Infallible {
         while table.is_sealed() {
             let started = Instant::now();
             let is_written = file.write(Zone::from_table(&table.entries));
-            sleep(pause_since(started)).await;
+            sleep(PACE.pause_after(started.elapsed())).await;
             let _ = timeout(patience(is_written), table.changed()).await;
         }
         let is_demanded = table.entries.contains_key(DEMAND);
@@ -84,7 +87,7 @@ async fn follow_records(
         table.update(mirror.cluster(), &changes);
         let is_written =
             !has_zone(mirror.cluster()) || file.write(Zone::from_table(table.entries()));
-        sleep(pause_since(started)).await;
+        sleep(PACE.pause_after(started.elapsed())).await;
         if !is_demanded && mirror.cluster().machine_without(NAMES_TABLE).is_none() {
             is_demanded = registry.demand_names_table().await.is_ok();
         }
@@ -97,11 +100,6 @@ async fn follow_records(
 /// keep running, so the previous zone must stay.
 pub(crate) fn has_zone(cluster: &model::Cluster) -> bool {
     !cluster.machines.is_empty()
-}
-
-/// How long to collect changes after the work that has begun at a time.
-pub(crate) fn pause_since(started: Instant) -> Duration {
-    MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR)
 }
 
 /// How long to wait for a change. A failed write is repeated without one.

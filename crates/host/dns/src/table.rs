@@ -11,7 +11,7 @@ use model::{ChangeSet, MachineId};
 use records::{LeaderWatch, Registry, TableWatch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::publish::{has_zone, pause_since};
+use crate::publish::{PACE, has_zone};
 
 /// The longest time between two renewals of the seal.
 const RENEWAL: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ async fn write_tables(registry: &Registry, machine: &MachineId) -> Infallible {
     loop {
         let (started, cluster) = (Instant::now(), mirror.cluster());
         table.update(cluster, &changes);
-        let pause = pause_since(started).min(RENEWAL / 2);
+        let pause = PACE.pause_after(started.elapsed()).min(RENEWAL / 2);
         // without a write the seal expires, and the machines read the records themselves
         let is_readable = cluster.machine_without(NAMES_TABLE).is_none();
         if is_readable && has_zone(cluster) && mirror.is_connected() {

@@ -14,6 +14,7 @@ use front_plan::table::Table;
 use front_plan::{Front, Key, PREFIX, Records};
 use members::Vault;
 use model::{Cluster, MachineId};
+use os::pace::Pace;
 use os::time::boot_time;
 use records::{LeaderWatch, Registry};
 use tokio::sync::watch;
@@ -28,9 +29,12 @@ const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a machine waits for the table of the next leader, before it reads all records.
 const GRACE: Duration = Duration::from_secs(2);
 /// Each view makes the machine write all its routes and compare all its sites. Changes are therefore
-/// collected for twenty times as long as the previous view took, within these limits.
-const MIN_PAUSE: Duration = Duration::from_millis(50);
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// collected between two views.
+const PACE: Pace = Pace {
+    factor: 20,
+    shortest: Duration::from_millis(50),
+    longest: Duration::from_millis(500),
+};
 
 /// When the view was last known to be current, since the boot.
 pub(crate) type Confirmed = Option<Duration>;
@@ -158,7 +162,7 @@ impl Follower {
                     tables.send_replace(table);
                 }
             }
-            let pause = (started.elapsed() * 20).clamp(MIN_PAUSE, MAX_PAUSE);
+            let pause = PACE.pause_after(started.elapsed());
             let needs_pings = leads || self.needs_confirmations();
             if needs_pings && next_ping <= started {
                 let (asked, next) = (boot_time(), Instant::now() + until_multiple_of(interval));

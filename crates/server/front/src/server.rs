@@ -16,6 +16,7 @@ use front_plan::{Front, Key, Report, Sites};
 use members::Vault;
 use model::MachineId;
 use model::condition::{Condition, Subject};
+use os::pace::Pace;
 use records::OwnConditions;
 use serde_json::Value;
 use tokio::sync::watch;
@@ -24,9 +25,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::caddy::Program;
 use crate::{INTERVAL, PATIENCE, caddy, guard};
 
-/// After new sites, Caddy rests for twice as long as they took, up to this limit. The changes in that time
-/// share one reload.
-const MAX_REST: Duration = Duration::from_secs(2);
+/// How long Caddy rests after new sites. The changes in that time share one reload.
+const PACE: Pace = Pace {
+    factor: 2,
+    shortest: Duration::ZERO,
+    longest: Duration::from_secs(2),
+};
 
 /// What the [router](crate::router) asks of the server. The router sends it again in each of its
 /// rounds, which drives all retries here.
@@ -84,7 +88,7 @@ pub(crate) async fn run(
                 let is_reload = sites.version != server.report.version && caddy::is_running();
                 server.reconcile(&sites, names).await;
                 if is_reload {
-                    rest = MAX_REST.min(started.elapsed() * 2);
+                    rest = PACE.pause_after(started.elapsed());
                 }
                 server.report.without_web_ui = sites.without_web_ui(web_ui);
                 let serves = server.report.problem.is_empty();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use futures_util::stream::{self, BoxStream, StreamExt};
+use os::pace::Pace;
 use records::Mirror;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,14 @@ use crate::snapshot::Snapshot;
 
 /// Interval between the empty lines that show that the server is alive.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
+
+/// A large operation changes the records thousands of times, so a stream pauses after each look at
+/// them.
+const PACE: Pace = Pace {
+    factor: 4,
+    shortest: Duration::ZERO,
+    longest: Duration::from_secs(2),
+};
 
 /// Produces the lines of a stream.
 pub(super) trait LineSource: Send + 'static {
@@ -37,9 +46,6 @@ impl<T: 'static> LineSource for BoxStream<'static, Encoded<T>> {
 
 /// Calls `look` when the records have reached `revision`, and again after each change, and streams
 /// the lines that it returns. The stream ends when `look` returns `Break`.
-///
-/// A large operation changes the records thousands of times. So after each call, the stream pauses
-/// for four times as long as the call has taken.
 pub(super) fn follow<T: 'static>(
     api: &Arc<Api>,
     revision: i64,
@@ -60,7 +66,7 @@ pub(super) fn follow<T: 'static>(
         let timed = |snapshot: &mut Snapshot| (Instant::now(), look(snapshot));
         match api.look(timed).await {
             (started, ControlFlow::Continue(lines)) => {
-                let previous = Some((mirror, started.elapsed() * 4));
+                let previous = Some((mirror, PACE.pause_after(started.elapsed())));
                 Some((lines, Some((api, feed, look, previous))))
             }
             (_, ControlFlow::Break(lines)) => Some((lines, None)),

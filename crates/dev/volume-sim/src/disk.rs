@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::volume::{Lineage, OldDirectory, OldKind, State};
+use model::volume::{Fidelity, Lineage, OldDirectory, OldKind, State};
 use volume_plan::{must_set_aside, superseded};
 
 /// The content of a directory: the time of its last write; 0 if it is empty.
@@ -104,7 +104,12 @@ impl Disk {
     /// Saves the snapshot as an old directory if it may have writes that `successor` lacks.
     pub(crate) fn keep_diverged(&mut self, successor: &Lineage, now: Duration) {
         if let Some(snapshot) = self.snapshot
-            && must_set_aside(snapshot.state, successor, &self.old_directories())
+            && must_set_aside(
+                snapshot.state,
+                Fidelity::Exact,
+                successor,
+                &self.old_directories(),
+            )
         {
             self.add_old(snapshot.data, OldKind::Replaced, Some(snapshot.state), now);
         }

@@ -1,6 +1,6 @@
 //! Whether a state of a volume has reached its replicas. A shutdown and a restore wait for that.
 
-use model::volume::{State, VolumeName, VolumeRecord, VolumeRecords};
+use model::volume::{Fidelity, State, VolumeName, VolumeRecord, VolumeRecords};
 
 /// How far a state has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,8 @@ pub enum Replication {
 }
 
 impl Replication {
-    /// Judges whether `wanted` replicas have `state`, or a later one.
+    /// Judges whether `wanted` replicas have `state`, or a later one. A replica that differs
+    /// from the holder's data has neither.
     pub fn judge(
         records: &VolumeRecords,
         name: &VolumeName,
@@ -35,7 +36,8 @@ impl Replication {
         let chosen = online.filter(|(machine, _)| record.replicas.contains(*machine));
         let (complete, behind): (Vec<_>, Vec<_>) =
             chosen.map(|(_, replica)| replica).partition(|replica| {
-                (replica.generation, replica.snapshot) >= (state.generation, state.snapshot)
+                replica.fidelity != Fidelity::Different
+                    && (replica.generation, replica.snapshot) >= (state.generation, state.snapshot)
             });
         if complete.len() >= wanted || (behind.is_empty() && !complete.is_empty()) {
             Replication::Complete

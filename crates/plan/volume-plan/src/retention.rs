@@ -7,14 +7,22 @@
 use std::time::Duration;
 
 use model::Cluster;
-use model::volume::{Lineage, OldDirectory, OldKind, State, VolumeName};
+use model::volume::{Fidelity, Lineage, OldDirectory, OldKind, State, VolumeName};
 
 /// Whether a machine must set its newest snapshot aside before the tip of `successor` takes its
-/// place. `old` is what the machine has already set aside.
-pub fn must_set_aside(snapshot: State, successor: &Lineage, old: &[OldDirectory]) -> bool {
+/// place. `old` is what the machine has already set aside. A damaged directory may have the
+/// same state as the snapshot that has renewed it, but not the same data.
+pub fn must_set_aside(
+    snapshot: State,
+    fidelity: Fidelity,
+    successor: &Lineage,
+    old: &[OldDirectory],
+) -> bool {
+    let is_as_good =
+        |directory: &OldDirectory| !directory.damaged || fidelity == Fidelity::Different;
     let kept = old
         .iter()
-        .filter(|directory| directory.kind == OldKind::Replaced);
+        .filter(|directory| directory.kind == OldKind::Replaced && is_as_good(directory));
     let mut kept = kept.filter_map(|directory| directory.state);
     !successor.includes(snapshot) && !kept.any(|state| state.includes(snapshot))
 }

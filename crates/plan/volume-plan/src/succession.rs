@@ -100,7 +100,7 @@ impl Succession {
             return Succession::HolderOffline;
         };
         let is_recent = records.successors(name, max_loss, now).contains(&machine);
-        match &records.newest_replicas(name)[..] {
+        match &records.newest_replicas_for(name, machine)[..] {
             newest if is_recent && newest.contains(&machine) => {
                 Succession::Successor(record.generation)
             }

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use model::volume::{
     Fidelity, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, State, VolumeChange,
-    VolumeName, VolumeRecord, shortfalls,
+    VolumeMode, VolumeName, VolumeRecord, shortfalls,
 };
 use model::{Cluster, Machine, MachineId, RecordChange};
 use volume_plan::space::Reservation;
 use volume_plan::{
-    HolderAbsence, LagMeter, Location, LossMeter, Replication, expired, find_states,
+    HolderAbsence, LagMeter, Location, LossMeter, Replication, Succession, expired, find_states,
     must_set_aside, size_to_grow_to,
 };
 
@@ -54,6 +54,14 @@ fn state(text: &str) -> Option<State> {
         },
         snapshot,
     })
+}
+
+fn fidelity(details: &[&str]) -> Fidelity {
+    match details {
+        ["damaged"] => Fidelity::Different,
+        ["exact"] => Fidelity::Exact,
+        _ => Fidelity::Unknown,
+    }
 }
 
 impl Player {
@@ -165,9 +173,9 @@ impl Player {
             }
             ["replica", machine, it, ref details @ ..] => {
                 let mut replica = Replica::of(state(it).unwrap(), Duration::ZERO);
+                replica.fidelity = fidelity(details);
                 match *details {
                     ["current"] => replica.current = true,
-                    ["damaged"] => replica.fidelity = Fidelity::Different,
                     ["failing"] => replica.problem = "its image is full".to_owned(),
                     ["loss", seconds] => replica.loss = Some(Duration::from_secs(number(seconds))),
                     _ => {}
@@ -207,9 +215,10 @@ impl Player {
                     other => format!("{} {other:?}", it.machine).to_lowercase(),
                 })
                 .collect(),
-            ["overwrite", machine, it] => {
+            ["overwrite", machine, it, ref details @ ..] => {
                 let is_kept = must_set_aside(
                     state(it).unwrap(),
+                    fidelity(details),
                     &self.record().lineage(),
                     &self.entry(machine).old,
                 );
@@ -227,7 +236,7 @@ impl Player {
             }
             ["grow", size] => {
                 let (size, max_loss) = (number(size) << 20, Duration::ZERO);
-                let mode = model::volume::VolumeMode::Replicate { size, max_loss };
+                let mode = VolumeMode::Replicate { size, max_loss };
                 let growth =
                     size_to_grow_to(&self.cluster, &name(), Some(mode)).map(|_| "grows".to_owned());
                 shortfalls(&self.cluster, &name(), size)
@@ -267,6 +276,16 @@ impl Player {
                 };
                 let postponement = absence.postponement(self.record(), state(it));
                 vec![postponement.map_or("yes".to_owned(), |it| format!("{it:?}"))]
+            }
+            ["succession", machine] => {
+                let (size, max_loss) = (1, MAX_LOSS);
+                let mode = Some(VolumeMode::Replicate { size, max_loss });
+                let judged =
+                    Succession::judge(&self.cluster, &name(), &id(machine), mode, self.now);
+                vec![match judged.newer_replica() {
+                    Some(newer) => format!("copies from {newer}"),
+                    None => format!("{judged:?}"),
+                }]
             }
             ["successors"] => {
                 let successors = self.cluster.volumes.successors(&name(), MAX_LOSS, self.now);

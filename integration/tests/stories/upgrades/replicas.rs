@@ -159,7 +159,7 @@ fn a_damaged_replica_does_not_take_over() -> Result<()> {
         wait_for_output(cluster, "why db", "fleetctl volume adopt")?;
         wait_for_output(cluster, "why db", "does not take over by itself")?;
         let plan = cluster.fleetctl("volume adopt --dry-run db")?;
-        ensure!(plan.contains("(damaged)"), "{plan}");
+        ensure!(plan.contains("(differs)"), "{plan}");
         cluster.machine("m2")?.boot()?;
         ensure!(cluster.wait_active("db.service")? == "m2");
         ensure!(shell(cluster, "m2", CHECKSUM)? == checksum);

@@ -93,8 +93,8 @@ pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> 
     let Some(newest) = pool.snapshots()?.pop() else {
         return Ok(());
     };
-    let state = pool.state(newest);
-    if !must_set_aside(state, successor, &place.old_directories()) {
+    let (state, note) = (pool.state(newest), pool.note(newest));
+    if !must_set_aside(state, note.fidelity, successor, &place.old_directories()) {
         return Ok(());
     }
     pool.ensure_headroom();
@@ -106,7 +106,6 @@ pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> 
         pool.path(&newest.path()),
         pool.path(DIVERGED)
     )?;
-    let note = pool.note(newest);
     note.owners.apply(&pool.path(DIVERGED))?;
     let label = Label {
         damaged: note.fidelity == Fidelity::Different,

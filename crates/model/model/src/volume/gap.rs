@@ -109,7 +109,7 @@ impl Gap {
                 format!("Machine {} cannot replicate {name}: {problem}.", id.short())
             }
             Gap::ReplicaDiffers(id) => format!(
-                "The replica of {name} on machine {} is damaged, and does not take over by itself.",
+                "The replica of {name} on machine {} differs from the unit's data, and does not take over by itself.",
                 id.short()
             ),
             Gap::ReplicaIncomplete(id) => format!(

@@ -123,9 +123,10 @@ impl<'a> Directory<'a> {
             _ => {}
         }
         let backups = self.usable_backups(&mut gaps);
+        let is_intact = |(_, replica): (_, &Replica)| replica.fidelity != Fidelity::Different;
         let level = if !successors.is_empty() {
             Level::Failover
-        } else if self.record().is_some() && self.replicas().next().is_some() {
+        } else if self.record().is_some() && self.replicas().any(is_intact) {
             Level::Replica
         } else if backups.iter().any(|record| record.survives(self.machine)) {
             Level::Backup

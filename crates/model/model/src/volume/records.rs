@@ -441,10 +441,21 @@ impl VolumeRecords {
 
     /// The machines that have the latest snapshot of a volume.
     pub fn newest_replicas(&self, name: &VolumeName) -> Vec<&MachineId> {
-        let replicas = self.usable_replicas(name);
-        with_highest(
-            replicas.map(|(machine, replica)| ((replica.generation, replica.snapshot), machine)),
-        )
+        with_latest_snapshot(self.usable_replicas(name))
+    }
+
+    /// The machines with the latest snapshot from which `machine` may continue a volume. A copy can
+    /// replace all of its replica, so an exact replica yields to an uncompared one only if that has
+    /// all writes.
+    pub fn newest_replicas_for(&self, name: &VolumeName, machine: &MachineId) -> Vec<&MachineId> {
+        let is_exact = self.exact_replicas(name).contains(&machine);
+        let has_all_writes = |replica: &Replica| {
+            let record = self.managed(name);
+            record.is_some_and(|record| record.is_complete(replica.state()))
+        };
+        with_latest_snapshot(self.usable_replicas(name).filter(|(_, replica)| {
+            !is_exact || replica.fidelity == Fidelity::Exact || has_all_writes(replica)
+        }))
     }
 
     /// The machines whose replicas are known to equal the holder's data.
@@ -474,6 +485,14 @@ impl Cluster {
         };
         check().unwrap_or(false)
     }
+}
+
+fn with_latest_snapshot<'a>(
+    replicas: impl Iterator<Item = (&'a MachineId, &'a Replica)>,
+) -> Vec<&'a MachineId> {
+    with_highest(
+        replicas.map(|(machine, replica)| ((replica.generation, replica.snapshot), machine)),
+    )
 }
 
 fn with_highest<K: Ord + Copy, T>(items: impl Iterator<Item = (K, T)>) -> Vec<T> {

@@ -202,13 +202,14 @@ fn describe(state: &VolumeCandidate) -> String {
 }
 
 fn damage(state: &VolumeCandidate) -> &'static str {
-    if state.damaged { " (damaged)" } else { "" }
+    if state.damaged { " (differs)" } else { "" }
 }
 
 fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
     if all.is_empty() {
         return;
     }
+    let has_difference = all.iter().any(|candidate| candidate.damaged);
     let rows = all.into_iter().map(|candidate| {
         let time = candidate.time.map(crate::timestamp::format_seconds);
         let damage = damage(&candidate);
@@ -226,4 +227,10 @@ fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
         ["VOLUME", "MACHINE", "DATA OF", "PLACE"],
         rows,
     ));
+    if has_difference {
+        output::eprint(
+            "Data that differs from the unit's data is listed later. It is usually damaged. If the \
+             unit has moved or failed over before, it may be the only undamaged version.",
+        );
+    }
 }

@@ -14,6 +14,7 @@ mod records;
 mod refusal;
 mod replica;
 mod size;
+mod successors;
 mod ties;
 mod writers;
 

@@ -112,6 +112,18 @@ stories! {
         cluster.wait_for_members(3)?;
         let active_on = cluster.wait_active("web.service")?;
         witness.wait_for_owner(&active_on)?;
+
+        // fleetd stalls for less time than the lease service covers, whose last grant then expires
+        let machine = cluster.machine(&active_on)?;
+        machine.freeze("fleetd")?;
+        let status = || Ok(String::from_utf8(cluster.try_fleetctl("cluster status")?.stdout)?);
+        wait_for_text(&["fleetd is down on"], status)?;
+        machine.thaw("fleetd")?;
+        std::thread::sleep(TTL * 2);
+        let active_on = cluster.wait_active("web.service")?;
+        witness.wait_for_owner(&active_on)?;
+
+        // the address is deleted by hand
         let machine = cluster.machine(&active_on)?;
         let delete = ["ip", "address", "delete", "10.99.200.50/32", "dev", "host0"];
         wait_for("the address to be deleted", TTL * 4, || machine.read(delete))?;

@@ -101,14 +101,18 @@ impl MembershipKeeper {
         let registry = self.registry.clone();
         // the membership whose lease must be renewed while its registration is being updated
         let mut still_valid = None;
+        // After a stall, the machine is no member for a moment, and then joins with the same lease.
+        // Its addresses keep following the renewals of the previous membership.
+        let mut previous = self.membership.borrow().clone();
         loop {
             let mut membership = tokio::select! {
                 membership = self.join() => membership,
                 never = renew_while_valid(&registry, still_valid.take()) => match never {},
             };
-            if let Some(previous) = &*self.membership.borrow() {
+            if let Some(previous) = &previous {
                 membership.adopt_renewals(previous);
             }
+            previous = Some(membership.clone());
             self.publish(&membership);
             // every branch leads to a new registration, on the same lease if that is still valid
             tokio::select! {

@@ -9,6 +9,7 @@
 
 mod check_service;
 mod command;
+mod limit;
 mod listener;
 mod names;
 mod network;
@@ -26,7 +27,7 @@ use model::spec::UnitNames;
 use model::{Health, HealthStatus};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use unitfile::{Hash, UnitName};
 
 use crate::agent::Agent;
@@ -35,6 +36,7 @@ use crate::clock::Clock;
 use crate::failure::with_causes;
 use crate::task_result::TaskResult;
 use command::CommandRunner;
+use limit::within;
 use names::NameCheck;
 use network::Connector;
 
@@ -310,14 +312,14 @@ impl CheckJob {
         let limit = self.options.timeout;
         let checked = match probe {
             Probe::Command(line) => return Box::pin(commands.run(line, limit)).await,
-            Probe::Container => timeout(limit, self.check_container()).await,
-            Probe::Tcp(address) => timeout(limit, connector.check_tcp(address)).await,
+            Probe::Container => within(limit, self.check_container()).await,
+            Probe::Tcp(address) => within(limit, connector.check_tcp(address)).await,
             Probe::Http {
                 address,
                 path,
                 is_tls,
             } => {
-                timeout(
+                within(
                     limit,
                     connector.check_http(address, path, *is_tls, self.options.max_status),
                 )

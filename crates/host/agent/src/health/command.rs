@@ -15,9 +15,9 @@ use agent_plan::Version;
 use systemd::JobResult;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::time::timeout;
 use unitfile::UnitName;
 
+use super::limit::within;
 use super::{Verdict, check_service};
 use crate::agent::Agent;
 use crate::failure::with_causes;
@@ -65,7 +65,7 @@ impl<'a> CommandRunner<'a> {
                 .map_err(|error| format!("cannot run the command: {error}"))?,
         };
         let mut output = Vec::new();
-        let Ok(answer) = timeout(limit, request(&mut connection, &mut output)).await else {
+        let Ok(answer) = within(limit, request(&mut connection, &mut output)).await else {
             self.close().await;
             let failure = format!("no result within {limit:?}");
             return Err(with_last_line(&failure, &output));
@@ -82,7 +82,7 @@ impl<'a> CommandRunner<'a> {
     }
 
     async fn start_in_time(&mut self, command: &str) -> Result<UnixStream, String> {
-        timeout(START_TIMEOUT, self.start(command))
+        within(START_TIMEOUT, self.start(command))
             .await
             .map_err(|_| format!("systemd has not started it within {START_TIMEOUT:?}"))?
     }

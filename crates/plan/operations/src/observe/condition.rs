@@ -23,7 +23,8 @@ pub(crate) enum Condition {
     Done,
     /// The machine has not carried out the assignment yet, or the unit is starting.
     InProgress,
-    /// The machine waits before it changes the unit, such as for the end of a job. That has its own limit.
+    /// The machine waits before it changes the unit, such as for the end of a job, or its fleetd is
+    /// down. Each has its own limit.
     Postponed,
     Up(MachineId),
     /// The machine reports a failure that may be temporary or not yet explained.
@@ -219,6 +220,12 @@ pub(crate) fn is_pending(cluster: &Cluster, id: &TargetId) -> bool {
 pub(crate) fn has_machine(cluster: &Cluster, id: &TargetId) -> bool {
     let machine = machine_of(cluster, id);
     machine.is_some_and(|id| cluster.machines.contains_key(id))
+}
+
+/// Whether the state of a target stands still, because the fleetd of its machine is down or stalls.
+pub(crate) fn is_unwatched(cluster: &Cluster, id: &TargetId) -> bool {
+    let machine = machine_of(cluster, id).and_then(|id| cluster.machines.get(id));
+    machine.is_some_and(|machine| machine.restarting)
 }
 
 /// Whether systemd reports a target as running.

@@ -14,7 +14,7 @@ use model::rollout::{MAX_SETTLE_TIME, TargetId, TargetUpdate};
 use model::{Cluster, MachineId, Order, Requirements, Unit, UpdateAction, Verb, format_time_span};
 use unitfile::Hash;
 
-use super::condition::{Condition, failure_of, is_site, state_of};
+use super::condition::{Condition, failure_of, is_site, is_unwatched, state_of};
 use super::{Observer, Verdict};
 
 /// How long to wait for the agent's explanation of a failure, and for the next attempt of an
@@ -57,6 +57,15 @@ impl Observer<'_> {
                     (condition, failure_limit) = (Condition::Failing(machine, reason), REACH_LIMIT);
                 }
             }
+        }
+        // A state that no agent updates proves nothing by lasting, so its timers begin again later.
+        let is_judged_by_time = match condition {
+            Condition::Up(_) => !settle_time.is_zero(),
+            Condition::InProgress | Condition::Failing(..) => true,
+            _ => false,
+        };
+        if is_judged_by_time && is_unwatched(cluster, id) {
+            condition = Condition::Postponed;
         }
         let timers = &mut self.memory.attempts;
         let attempt = (id.clone(), target.current, order.map(|order| order.serial));

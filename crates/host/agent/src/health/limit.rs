@@ -4,22 +4,25 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-/// fleetd has stalled if it notices the end of a limit this much too late.
-const STALL: Duration = Duration::from_millis(250);
+/// A limit is spent in slices of this length, so that a stall of fleetd costs only one of them.
+const SLICE: Duration = Duration::from_millis(100);
 
-/// Waits for `answer` for up to `limit`. After a stall of fleetd, it waits that long once more: the
-/// request may not have been sent, or its answer not read.
+/// Waits for `answer` until fleetd has been running for `limit`. During a stall, it neither sends the
+/// request nor reads the answer.
 pub(super) async fn within<T>(
     limit: Duration,
     answer: impl Future<Output = T>,
 ) -> Result<T, Elapsed> {
-    let (began, mut answer) = (Instant::now(), pin!(answer));
-    match timeout(limit, &mut answer).await {
-        Err(_) if began.elapsed().saturating_sub(limit) > STALL => timeout(limit, answer).await,
-        result => result,
+    let (mut left, mut answer) = (limit, pin!(answer));
+    while left > SLICE {
+        if let Ok(answer) = timeout(SLICE, &mut answer).await {
+            return Ok(answer);
+        }
+        left -= SLICE;
     }
+    timeout(left, answer).await
 }
 
 #[cfg(test)]
@@ -42,6 +45,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_slow_unit_exceeds_the_limit() {
         assert!(passes(LIMIT / 4, LIMIT * 5).await);
+        assert!(passes(LIMIT / 4, LIMIT).await);
         assert!(!passes(LIMIT * 3 / 4, Duration::ZERO).await);
         assert!(!passes(LIMIT * 10, LIMIT * 5).await);
     }

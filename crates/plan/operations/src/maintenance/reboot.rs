@@ -109,7 +109,8 @@ impl<'a> Planning<'a> {
         }
         match self.turn.step {
             RebootStep::Checking => self.check(can_lose_machine),
-            RebootStep::Draining => self.is_drained(),
+            // ask again, because another machine may have failed during the drain
+            RebootStep::Draining => self.is_drained().and_then(|()| has_spare(can_lose_machine)),
             RebootStep::Rebooting => self.has_rebooted(),
             RebootStep::Returning => self.have_units_returned(),
         }
@@ -133,15 +134,13 @@ impl<'a> Planning<'a> {
             .get(self.machine)
             .is_none_or(|machine| machine.leaving)
         {
-            wait("the machine to be online")
-        } else if !can_lose_machine() {
-            wait("the cluster to be able to lose a machine; see \"fleetctl cluster status\"")
-        } else {
-            // check the disruption budget first, so that no unit moves for a reboot that would have
-            // to give up
-            let stalled = self.may_stop(Cause::Drain).err().filter(Wait::is_stalled);
-            stalled.map_or(Ok(()), |wait| Err(Obstacle::Budget(wait)))
+            return wait("the machine to be online");
         }
+        has_spare(can_lose_machine)?;
+        // check the disruption budget first, so that no unit moves for a reboot that would have to
+        // give up
+        let stalled = self.may_stop(Cause::Drain).err().filter(Wait::is_stalled);
+        stalled.map_or(Ok(()), |wait| Err(Obstacle::Budget(wait)))
     }
 
     /// Checks that all movable units run elsewhere, and that the remaining ones may stop.
@@ -392,6 +391,14 @@ impl<'a> Planning<'a> {
     fn state_here(&self, unit: &UnitName) -> Option<&UnitState> {
         self.cluster.unit_states.get(unit)?.get(self.machine)
     }
+}
+
+/// Checks that the store keeps its quorum without the machine.
+fn has_spare(can_lose_machine: &dyn Fn() -> bool) -> Result<(), Obstacle> {
+    if can_lose_machine() {
+        return Ok(());
+    }
+    wait("the cluster to be able to lose a machine; see \"fleetctl cluster status\"")
 }
 
 fn wait(awaited: impl Into<String>) -> Result<(), Obstacle> {

@@ -5,7 +5,8 @@
 //! - `boot MACHINE` registers it with a new boot, and `new-leader` forgets what the planner has seen,
 //! - `reboot MACHINE...` requests a reboot, and `cancel` its end; `force` adds that option,
 //! - `remove MACHINE` removes it from the cluster, and `check UNIT STATUS` is the verdict of a health check,
-//! - `broken UNIT MACHINE` makes a unit fail there, and `no-spare` keeps the store from losing a machine,
+//! - `broken UNIT MACHINE` makes a unit fail there,
+//! - `no-spare` keeps the store from losing a machine, until `spare`,
 //! - `busy JOB` keeps a job running until `done JOB`, and `reports UNIT LINE` does so with another state,
 //! - `run` plans until nothing changes, with machines that follow their schedules and reboot when told,
 //! - `restore` tells the planner that the records come from a backup,
@@ -98,6 +99,7 @@ impl TestMaintenance {
             ["reports", unit, line] => drop(self.reports.insert(unit.into(), line.into())),
             ["done", unit] => drop(self.reports.remove(unit)),
             ["no-spare"] => self.lacks_spare = true,
+            ["spare"] => self.lacks_spare = false,
             ["run"] => return self.run(),
             ["awaited"] => {
                 let turn = self.test.cluster.reboot.clone().unwrap().turn.unwrap();

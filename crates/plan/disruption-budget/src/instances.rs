@@ -167,7 +167,9 @@ impl<'a> Instances<'a> {
                 _ => Readiness::Idle,
             };
         };
-        let Some(state) = state(cluster, &unit.name, id).filter(|_| !machine.leaving) else {
+        // the state is about to end with its machine, or may be out of date
+        let is_reliable = !machine.leaving && !machine.restarting;
+        let Some(state) = state(cluster, &unit.name, id).filter(|_| is_reliable) else {
             return Readiness::Starting;
         };
         if self.is_changing(&unit.name, id, state)

@@ -82,9 +82,9 @@ impl Pass<'_> {
     }
 
     /// Moves the units that operators have asked to move. A request waits while the destination
-    /// checks the unit's needs, or the disruption budget waits for another instance to start. It is
-    /// dropped if the budget waits for instances that are down: the unit must not move at some
-    /// unexpected time later.
+    /// checks the unit's needs or its fleetd is down, or the disruption budget waits for another
+    /// instance to start. It is dropped if the budget waits for instances that are down: the unit
+    /// must not move at some unexpected time later.
     fn apply_move_requests(&mut self) {
         let requested = self.snapshot.move_requests.keys().copied();
         for unit in self.snapshot.units.sorted_by_name(requested) {
@@ -103,7 +103,9 @@ impl Pass<'_> {
                     Err(wait) if wait.is_stalled() => continue,
                     Err(_) => true,
                     Ok(()) => {
-                        self.snapshot.machines[to].is_member() && self.is_checking(&group, to)
+                        let member = self.snapshot.machines[to].member.as_ref();
+                        member
+                            .is_some_and(|member| member.restarting || self.is_checking(&group, to))
                     }
                 };
                 if must_wait {

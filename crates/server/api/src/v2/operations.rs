@@ -13,7 +13,7 @@ use std::sync::Arc;
 use admission::{Change, Edit};
 use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
-use model::operation::{Kind, Operation, Step};
+use model::operation::{Action, Kind, Operation, Step};
 use model::protocol::OPERATIONS;
 use model::{Cluster, MachineId, Phase, Progress};
 use records::RecordKind;
@@ -209,11 +209,24 @@ fn wait_of_steps(
         if let Some(wait) = stop_wait::of_unit(cluster, explainer, &step.unit) {
             return Some((WaitKind::Gate, wait.awaited));
         }
+        if let Some(awaited) = destination_without_fleetd(cluster, step) {
+            return Some((WaitKind::Gate, awaited));
+        }
     }
     if let Some(awaited) = start_before_drain(cluster, explainer, operation) {
         return Some((WaitKind::Gate, awaited));
     }
     begun.map(|step| (WaitKind::Step, step.awaited()))
+}
+
+/// Names the fleetd for which a move waits, because its machine could not start the unit.
+fn destination_without_fleetd(cluster: &Cluster, step: &Step) -> Option<String> {
+    let to = step
+        .machine
+        .as_ref()
+        .filter(|_| step.action == Action::Move)?;
+    let is_down = cluster.machines.get(to)?.restarting;
+    is_down.then(|| format!("fleetd on machine {}, which is down", to.short()))
 }
 
 /// Names the unit for which a drain waits although that unit is not one of its steps.

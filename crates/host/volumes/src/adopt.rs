@@ -35,7 +35,7 @@ impl Volumes {
         for volume in subject.volumes() {
             let found = self.select(&cluster, &volume, wanted)?;
             texts.push(found.as_ref().map_or("without data".to_owned(), describe));
-            let base = found.as_ref().and_then(|found| found.state);
+            let base = found.as_ref().and_then(Found::base);
             let upkeep = match found {
                 Some(found) => Upkeep::Prepare(found.location),
                 None => Upkeep::PrepareEmpty,

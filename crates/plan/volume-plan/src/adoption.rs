@@ -25,6 +25,14 @@ pub struct Found {
     pub is_damaged: bool,
 }
 
+impl Found {
+    /// The state from which a volume descends if it continues with this data. Damaged data descends
+    /// from nothing, or the machines would delete the intact versions of its state as ancestors.
+    pub fn base(&self) -> Option<State> {
+        self.state.filter(|_| !self.is_damaged)
+    }
+}
+
 /// Where a machine has a state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Location {

@@ -120,6 +120,13 @@ impl Player {
                 (self.record().lost, self.entry(machine).absent) = (true, true)
             }
             ["shutdown-at", it] => self.record().last_snapshot = state(it),
+            ["adopt", tip, "on", machine] => {
+                let mut all = find_states(&self.cluster, &name()).into_iter();
+                let base = all.find(|it| it.machine == id(machine)).unwrap().base();
+                let (tip, record) = (state(tip).unwrap(), self.record());
+                record.lineage = record.lineage().fork(base, tip);
+                self.begin(tip.generation, machine);
+            }
             ["clock-back", seconds] => self.now -= Duration::from_secs(number(seconds)),
             ["stray-directory", machine] => self.entry(machine).absent = false,
             ["replica", machine, it, "day", day] => {

@@ -5,7 +5,7 @@ mod long;
 use anyhow::{Context, Result};
 
 /// The functions of `builds.sh`, in order.
-const STEPS: [&str; 9] = [
+const STEPS: [&str; 10] = [
     "convert",
     "build",
     "build_again",
@@ -13,7 +13,8 @@ const STEPS: [&str; 9] = [
     "release",
     "leak_secret",
     "fail_worker",
-    "uploads",
+    "uploads_in_container",
+    "uploads_in_files",
     "users",
 ];
 

@@ -96,25 +96,33 @@ fail_worker() {
 }
 
 # A second directory of uploads joins the first, which keeps its files and does not show the second's.
-uploads() {
+add_uploads() {
+    name=$1
+    shift
+    fleetctl convert . "deploy/$name" "$@" --uploads avatars
+    fleetctl apply "deploy/$name"
+    fleetctl exec "$name-web" sh -c 'echo face >avatars/a'
+    fleetctl convert . "deploy/$name" "$@" --uploads invoices
+    fleetctl apply "deploy/$name"
+    fleetctl exec "$name-web" sh -c 'echo bill >invoices/b'
+    fleetctl restart "$name-web@1"
+    has "$name-web" avatars/a face
+    has "$name-web" invoices/b bill
+    fails fleetctl exec "$name-web" cat avatars/.further-uploads/invoices/b
+}
+
+uploads_in_container() {
     mkdir ../album
     cd ../album || exit
     printf 'FROM localhost/base\nWORKDIR /app\nUSER 1000\nCMD ["httpd", "-f", "-p", "5000"]\n' >Dockerfile
-    for runtime in '' --no-dockerfile; do
-        [ -z "$runtime" ] || echo "web: busybox httpd -f -p \$PORT" >Procfile
-        name=album${runtime:+-files}
-        fleetctl convert . "deploy/$name" $runtime --uploads avatars
-        fleetctl apply "deploy/$name"
-        fleetctl exec "$name-web" sh -c 'echo face >avatars/a'
-        fleetctl convert . "deploy/$name" $runtime --uploads invoices
-        fleetctl apply "deploy/$name"
-        fleetctl exec "$name-web" sh -c 'echo bill >invoices/b'
-        fleetctl restart "$name-web@1"
-        has "$name-web" avatars/a face
-        has "$name-web" invoices/b bill
-        fails fleetctl exec "$name-web" cat avatars/.further-uploads/invoices/b
-        echo "/deploy" | tee -a .dockerignore >>.fleetignore
-    done
+    add_uploads album
+}
+
+uploads_in_files() {
+    cd ../album || exit
+    echo "/deploy" | tee -a .dockerignore >>.fleetignore
+    echo "web: busybox httpd -f -p \$PORT" >Procfile
+    add_uploads album-files --no-dockerfile
 }
 
 # A viewer builds nothing, and a limited user only in the namespace.

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use model::volume::{Fidelity, OldDirectory, OldKind, State, VolumeName};
+use model::volume::{OldDirectory, OldKind, Replica, State, VolumeName};
 use model::{Cluster, Machine, MachineId, Requirements};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
@@ -100,7 +100,7 @@ fn ranked_states(cluster: &Cluster, name: &VolumeName) -> Vec<(Rank, Found)> {
             .replicas
             .get(name)
             .and_then(|replicas| replicas.get(machine));
-        let differs = replica.is_some_and(|replica| replica.fidelity == Fidelity::Different);
+        let differs = replica.is_some_and(Replica::differs);
         let mut add = |rank, location, state, written| {
             let is_damaged = match &location {
                 Location::Directory => false,

@@ -1,6 +1,6 @@
 //! Whether a state of a volume has reached its replicas. A shutdown and a restore wait for that.
 
-use model::volume::{Fidelity, State, VolumeName, VolumeRecord, VolumeRecords};
+use model::volume::{State, VolumeName, VolumeRecord, VolumeRecords};
 
 /// How far a state has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Replication {
         let chosen = online.filter(|(machine, _)| record.replicas.contains(*machine));
         let (complete, behind): (Vec<_>, Vec<_>) =
             chosen.map(|(_, replica)| replica).partition(|replica| {
-                replica.fidelity != Fidelity::Different
+                !replica.differs()
                     && (replica.generation, replica.snapshot) >= (state.generation, state.snapshot)
             });
         if complete.len() >= wanted || (behind.is_empty() && !complete.is_empty()) {

@@ -96,6 +96,13 @@ impl Step {
         }
     }
 
+    /// The machine that a `Move` step requests; none for other steps.
+    pub fn destination(&self) -> Option<&MachineId> {
+        self.machine
+            .as_ref()
+            .filter(|_| self.action == Action::Move)
+    }
+
     /// The same step with a machine.
     #[must_use]
     pub fn on(self, machine: Option<&MachineId>) -> Self {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use unitfile::UnitName;
 
 use super::{
-    BackupRecord, Fidelity, Gap, InventoryEntry, Replica, VolumeMode, VolumeName, VolumeRecord,
-    Volumes, shortfalls,
+    BackupRecord, Gap, InventoryEntry, Replica, VolumeMode, VolumeName, VolumeRecord, Volumes,
+    shortfalls,
 };
 use crate::condition::Subject;
 use crate::enum_names::names;
@@ -123,10 +123,9 @@ impl<'a> Directory<'a> {
             _ => {}
         }
         let backups = self.usable_backups(&mut gaps);
-        let is_intact = |(_, replica): (_, &Replica)| replica.fidelity != Fidelity::Different;
         let level = if !successors.is_empty() {
             Level::Failover
-        } else if self.record().is_some() && self.replicas().any(is_intact) {
+        } else if self.record().is_some() && self.replicas().any(|(_, it)| !it.differs()) {
             Level::Replica
         } else if backups.iter().any(|record| record.survives(self.machine)) {
             Level::Backup
@@ -225,9 +224,7 @@ impl<'a> Directory<'a> {
                 return None;
             }
             match self.replicas().find(|(other, _)| *other == machine) {
-                Some((_, replica)) if replica.fidelity == Fidelity::Different => {
-                    Some(Gap::ReplicaDiffers(id))
-                }
+                Some((_, replica)) if replica.differs() => Some(Gap::ReplicaDiffers(id)),
                 Some((_, replica)) => Some(Gap::ReplicaBehind(id, replica.age(now))),
                 None => Some(Gap::ReplicaIncomplete(id)),
             }

@@ -63,6 +63,11 @@ impl Replica {
         })
     }
 
+    /// Whether the snapshot is known to differ from the holder's, so that it protects nothing.
+    pub fn differs(&self) -> bool {
+        self.fidelity == Fidelity::Different
+    }
+
     /// Describes a snapshot that has all writes before a time.
     pub fn of(state: State, complete_until: Duration) -> Replica {
         Replica {

@@ -34,7 +34,7 @@ impl VolumeRecords {
                         && replica.state().is_some_and(|state| lineage.includes(state))
                 });
         let all = self.replicas_of(name).chain(ancestors);
-        all.filter(|(_, replica)| replica.fidelity != Fidelity::Different)
+        all.filter(|(_, replica)| !replica.differs())
     }
 
     /// The machines that may continue when the holder is lost. A replica qualifies if it has all

@@ -38,7 +38,7 @@ pub(super) fn judge(
         // the scheduler has yet to answer the request
         return None;
     }
-    if let Some(to) = destination(step)
+    if let Some(to) = step.destination()
         && let Some((progress, reason)) = missed_move(observer, unit, to, operation.since)
     {
         return Some(ended(step, progress, &reason));
@@ -49,13 +49,6 @@ pub(super) fn judge(
 
 fn ended(step: &Step, progress: Progress, reason: &str) -> Step {
     step.clone().with(progress, reason)
-}
-
-/// The machine that a `Move` step requests; none for other steps.
-fn destination(step: &Step) -> Option<&MachineId> {
-    step.machine
-        .as_ref()
-        .filter(|_| step.action == Action::Move)
 }
 
 /// Judges a step that a machine carries out itself, such as a backup. That machine reports the
@@ -104,7 +97,7 @@ fn judge_unit(
     if step.action == Action::Evict {
         return drain::judge(observer, &operation.subject, unit);
     }
-    if destination(step).is_some() {
+    if step.destination().is_some() {
         return match operation.kind {
             Kind::Move => observer.judge_arrival(unit, Duration::ZERO),
             _ => observer.judge(unit, Duration::ZERO),
@@ -145,13 +138,13 @@ fn conclude(
         Verdict::Pending(failure) => (Progress::Pending, failure),
         Verdict::Failed(failure) => (Progress::Failed, failure),
     };
-    let machine = failure.machine.as_ref().or(destination(step));
+    let machine = failure.machine.as_ref().or(step.destination());
     Some(ended(step, progress, &failure.reason).on(machine))
 }
 
 /// Returns the unmet condition for which systemd has skipped a moved unit on its new machine.
 fn skip_after_move(observer: &Observer<'_>, step: &Step) -> Option<String> {
-    let to = destination(step)?;
+    let to = step.destination()?;
     let ending = observer.state_on(&step.unit, to)?.ending.as_ref()?;
     matches!(ending, Ending::Skipped(_)).then(|| ending.explanation())
 }

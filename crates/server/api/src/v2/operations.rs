@@ -13,7 +13,7 @@ use std::sync::Arc;
 use admission::{Change, Edit};
 use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
-use model::operation::{Action, Kind, Operation, Step};
+use model::operation::{Kind, Operation, Step};
 use model::protocol::OPERATIONS;
 use model::{Cluster, MachineId, Phase, Progress};
 use records::RecordKind;
@@ -221,10 +221,7 @@ fn wait_of_steps(
 
 /// Names the fleetd for which a move waits, because its machine could not start the unit.
 fn destination_without_fleetd(cluster: &Cluster, step: &Step) -> Option<String> {
-    let to = step
-        .machine
-        .as_ref()
-        .filter(|_| step.action == Action::Move)?;
+    let to = step.destination()?;
     let is_down = cluster.machines.get(to)?.restarting;
     is_down.then(|| format!("fleetd on machine {}, which is down", to.short()))
 }

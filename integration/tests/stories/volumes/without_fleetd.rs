@@ -47,6 +47,10 @@ fn stopping_all_services_without_fleetd_hands_the_volume_over() -> Result<()> {
     run_story("stop-all", 3, Backing::EmbeddedStore, |cluster| {
         start_application(cluster)?;
         let holder = cluster.machine("m2")?;
+        // closing the volume waits for the disk
+        let slow_disk = "#!/bin/sh\n[ $1 != property ] || sleep 8\nexec /usr/bin/btrfs \"$@\"\n";
+        holder.write_file("/root/btrfs", slow_disk)?;
+        holder.read(["install", "/root/btrfs", "/usr/local/bin/"])?;
         break_fleetd(holder)?;
         holder.run(["systemctl", "stop", "fleet*"])?;
         holder.read(["systemctl", "is-active", GUARD])?;

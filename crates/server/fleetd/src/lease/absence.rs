@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use model::Machine;
 use model::volume::VolumeName;
 use records::{InheritedLease, RecordKind, Registry};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -48,11 +47,8 @@ pub(super) async fn keep_lease(
         match extend_without_store(&grants).await {}
     }
     let registry = handoff.connect().await?;
-    let machine = Machine {
-        boot_id: handoff.boot_id.clone(),
-        ..Machine::new(handoff.machine.clone())
-    };
-    let Ok(Some(lease)) = timeout_at(deadline, inherit(&registry, &machine)).await else {
+    let lease = inherit(&registry, &handoff.machine, &handoff.boot_id);
+    let Ok(Some(lease)) = timeout_at(deadline, lease).await else {
         // the store did not answer in time, or there is no lease to keep
         return Ok(());
     };

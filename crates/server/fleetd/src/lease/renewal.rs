@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use address::AddressFiles;
 use fence_guard::{GuardFiles, Resource};
-use model::Machine;
 use model::address::address_service;
+use model::{Machine, MachineId};
 use os::time::boot_time;
 use records::{InheritedLease, LeaseExpired, Membership, Registry};
 use tokio::sync::watch;
@@ -64,15 +64,19 @@ fn log_failure(result: io::Result<()>) {
 /// Renews the lease that an earlier fleetd has left, if there is one. Returns when it has ended.
 #[boxed::future]
 pub async fn renew_inherited(registry: &Registry, machine: &Machine, grants: &Grants) {
-    if let Some(lease) = inherit(registry, machine).await {
+    if let Some(lease) = inherit(registry, &machine.id, &machine.boot_id).await {
         renew(&lease.membership, grants).await;
     }
 }
 
 /// Returns the lease of an earlier fleetd. Waits through any outage.
-pub(super) async fn inherit(registry: &Registry, machine: &Machine) -> Option<InheritedLease> {
+pub(super) async fn inherit(
+    registry: &Registry,
+    id: &MachineId,
+    boot_id: &str,
+) -> Option<InheritedLease> {
     loop {
-        match registry.inherit_lease(&machine.id, &machine.boot_id).await {
+        match registry.inherit_lease(id, boot_id).await {
             Ok(lease) => return lease,
             Err(error) => tracing::debug!(%error, "cannot renew the lease of the previous fleetd"),
         }

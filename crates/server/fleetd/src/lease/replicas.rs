@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use fence_guard::{GuardFiles, Resource};
-use model::volume::{State, VolumeName, VolumeRecord};
+use model::volume::{State, VolumeName, VolumeRecord, VolumeRecords};
 use records::{RecordKind, Registry};
 use tokio::time::{Instant, sleep, timeout};
 use volumes::{Replication, SnapshotSender};
 
 use super::handoff::Handoff;
 use super::port::Services;
-use super::renewal::Grants;
+use super::renewal::{Grants, inherit};
 
 const RECORDS: [RecordKind; 2] = [RecordKind::Volumes, RecordKind::Replicas];
 
@@ -27,8 +27,12 @@ const INTERVAL: Duration = Duration::from_millis(50);
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 const SUCCESSOR_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the guard may take to end the writers of a volume.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a stop waits for the replicas. It is less than systemd's `TimeoutStopSec=`.
+pub(super) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The guard's share of that time. It ends the writers within a second, but closing a volume waits
+/// for the disk. Only a guard that cannot run should use it up.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(HAND_OVER_TIMEOUT.as_secs() / 2);
 
 /// For how long a volume may be written without any replica receiving its snapshots. The replicas need
 /// a few seconds to connect again.
@@ -134,12 +138,10 @@ pub(super) async fn hand_over(handoff: &Handoff) -> io::Result<()> {
 async fn flush(registry: &Registry, name: &VolumeName) -> anyhow::Result<State> {
     let state = SnapshotSender::take_snapshot(name).await?;
     let wanted_replicas = 1;
-    while let Ok(cluster) = registry.snapshot(&RECORDS).await
-        && matches!(
-            Replication::judge(&cluster.volumes, name, state, wanted_replicas),
-            Replication::InProgress | Replication::Failing
-        )
-    {
+    while matches!(
+        Replication::judge(&read_volumes(registry).await, name, state, wanted_replicas),
+        Replication::InProgress | Replication::Failing
+    ) {
         sleep(FLUSH_INTERVAL).await;
     }
     Ok(state)
@@ -153,30 +155,39 @@ async fn record_last_snapshot(
     name: &VolumeName,
     last: State,
 ) -> anyhow::Result<()> {
-    let lease = registry.inherit_lease(&handoff.machine, &handoff.boot_id);
-    let lease = lease.await?.context("the machine's lease has ended")?;
-    let records = registry.snapshot(&[RecordKind::Volumes]).await?.volumes;
-    let own = records
-        .managed(name)
-        .filter(|it| it.machine == handoff.machine);
-    let next = VolumeRecord {
-        last_snapshot: Some(last),
-        ..own.context("it has left the machine")?.clone()
-    };
-    let is_written = lease.membership.put_volume(name, &next, None).await?;
-    anyhow::ensure!(is_written, "its record has changed");
-    Ok(())
+    loop {
+        let lease = inherit(registry, &handoff.machine, &handoff.boot_id).await;
+        let lease = lease.context("the machine's lease has ended")?;
+        let records = read_volumes(registry).await;
+        let own = records
+            .managed(name)
+            .filter(|it| it.machine == handoff.machine);
+        let next = VolumeRecord {
+            last_snapshot: Some(last),
+            ..own.context("it has left the machine")?.clone()
+        };
+        match lease.membership.put_volume(name, &next, None).await {
+            Ok(true) => return Ok(()),
+            // a record has changed meanwhile, or the store has not answered
+            Ok(false) | Err(_) => sleep(FLUSH_INTERVAL).await,
+        }
+    }
 }
 
 /// The volumes of this machine that could fail over.
 async fn replicated_volumes(handoff: &Handoff, registry: &Registry) -> Vec<VolumeName> {
+    let records = read_volumes(registry).await;
+    let held = records.all.iter().filter(|(name, record)| {
+        record.machine == handoff.machine && records.replicas_of(name).next().is_some()
+    });
+    held.map(|(name, _)| name.clone()).collect()
+}
+
+/// Reads the volumes and their replicas. Waits through any outage.
+async fn read_volumes(registry: &Registry) -> VolumeRecords {
     loop {
         if let Ok(cluster) = registry.snapshot(&RECORDS).await {
-            let records = &cluster.volumes;
-            let held = records.all.iter().filter(|(name, record)| {
-                record.machine == handoff.machine && records.replicas_of(name).next().is_some()
-            });
-            return held.map(|(name, _)| name.clone()).collect();
+            return cluster.volumes;
         }
         sleep(INTERVAL).await;
     }

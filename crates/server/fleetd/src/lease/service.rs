@@ -30,9 +30,6 @@ use super::handoff::{Handoff, PATH, open_presence_lock};
 use super::port::{self, Services};
 use super::{MAX_ABSENCE, replicas, stall};
 
-/// How long a stop waits for the replicas. It is less than systemd's `TimeoutStopSec=`.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// How long systemd may take to list its jobs.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -129,7 +126,7 @@ async fn hand_over_at_stop(handoff: &Handoff, stop: &CancellationToken) -> io::R
     match jobs.as_ref().map(|jobs| jobs.split_whitespace().nth(2)) {
         Ok(Some("restart")) => Ok(()),
         Ok(None) => Err(io::Error::other("terminated while fleetd is down")),
-        _ => timeout(HAND_OVER_TIMEOUT, replicas::hand_over(handoff))
+        _ => timeout(replicas::HAND_OVER_TIMEOUT, replicas::hand_over(handoff))
             .await
             .unwrap_or(Ok(())),
     }

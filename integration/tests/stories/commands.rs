@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, wait_for};
+use integration::{Backing, Cluster, Machine, wait_for};
 use testkit::{Rng, env_number};
 
 use crate::eventually::{TIMEOUT, wait_until_destroyed};
@@ -224,11 +224,9 @@ impl Session<'_> {
     fn secrets(&self) -> Result<Secrets> {
         let mut secrets = Secrets::new();
         for machine in self.cluster.lab.machines() {
-            for line in machine.read(["sh", "-c", PROBE])?.lines() {
-                let found = line.split_once(" SECRET=");
-                let (unit, secret) = found.with_context(|| format!("{line} has no secret"))?;
-                let other = secrets.insert(unit.to_owned(), secret.to_owned());
-                ensure!(other.is_none(), "{unit} runs twice");
+            for (unit, secret) in secrets_on(machine)? {
+                ensure!(!secrets.contains_key(&unit), "{unit} runs twice");
+                secrets.insert(unit, secret);
             }
         }
         Ok(secrets)
@@ -247,6 +245,23 @@ impl Session<'_> {
         ensure!(succeeded, "{line}: {said}");
         Ok(said)
     }
+}
+
+/// Waits until each running service of a machine shows its secret. A service is running before its
+/// process has executed the program with its environment, and one may end during the probe.
+fn secrets_on(machine: &Machine) -> Result<Secrets> {
+    let parse = |line: &str| {
+        let found = line.split_once(" SECRET=");
+        let (unit, secret) = found.with_context(|| format!("{line} has no secret"))?;
+        Ok((unit.to_owned(), secret.to_owned()))
+    };
+    wait_for("the secrets of the services", TIMEOUT, || -> Result<_> {
+        machine
+            .read(["sh", "-c", PROBE])?
+            .lines()
+            .map(parse)
+            .collect()
+    })
 }
 
 /// The units that the plan of an undo removes or stops.

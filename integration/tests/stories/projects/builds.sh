@@ -91,9 +91,9 @@ fail_worker() {
     fleetctl convert . --build-arg GREETING=hello --build-secret TOKEN
     grep -x Instances=1 deploy/shop/shop-web@.container
     grep -x After=shop-release.service deploy/shop/shop-web@.container
-    # The crash must end the wait. On a busy host, podman needs more than a second to report it.
+    # On a busy host, podman needs several seconds to report the crash. The rollback waits as long.
     grep -x UpdateSettleSec=1 deploy/shop/shop-worker@.container
-    sed -i 's/UpdateSettleSec=1/UpdateSettleSec=10min/' deploy/shop/shop-worker@.container
+    sed -i 's/UpdateSettleSec=1/UpdateSettleSec=30/' deploy/shop/shop-worker@.container
     fails apply apply
     has web index.html two
 }

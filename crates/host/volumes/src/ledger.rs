@@ -134,6 +134,7 @@ mod tests {
             include_str!("../../../server/fleetd/tests/releases/1.4.0/volumes.json"),
             include_str!("../../../server/fleetd/tests/releases/1.5.0/volumes.json"),
             include_str!("../../../server/fleetd/tests/releases/1.6.0/volumes.json"),
+            include_str!("../../../server/fleetd/tests/releases/1.7.0/volumes.json"),
         ] {
             let entries: Entries = serde_json::from_str(stored).unwrap();
             let stored: serde_json::Value = serde_json::from_str(stored).unwrap();

@@ -4,6 +4,7 @@
 mod protocol_5;
 mod protocol_6;
 mod protocol_7;
+mod protocol_8;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -167,7 +168,31 @@ const V1_6: Release = Release {
     ..V1_5
 };
 
-const RELEASES: [Release; 7] = [V1_0, V1_1, V1_2, V1_3, V1_4, V1_5, V1_6];
+/// The cluster is strict, and commands have changed the variables of the set `accounts`.
+const V1_7: Release = Release {
+    version: "1.7.0",
+    machine: "29f8b59b17abb176816e550cb70d4a39",
+    boot: "00ab7a28-407f-45cf-9556-04575ce17ed9/88510",
+    submitted: [1_799_517_473, 1_799_517_462],
+    new_units: &[
+        ("accounts.service", "launched", "accounts"),
+        ("alert@.service", "inactive", ""),
+        ("blog.service", "launched", "blog"),
+        ("forum@.service", "inactive", "forum"),
+        ("forum@1.service", "launched", "forum"),
+        ("job.service", "launched", ""),
+        ("report.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+        ("staging--notes@.service", "inactive", "staging--notes"),
+        ("staging--notes@1.service", "launched", "staging--notes"),
+        ("staging--notes@2.service", "launched", "staging--notes"),
+        ("wiki.service", "launched", "wiki"),
+    ],
+    ..V1_6
+};
+
+const RELEASES: [Release; 8] = [V1_0, V1_1, V1_2, V1_3, V1_4, V1_5, V1_6, V1_7];
 
 /// The units with their desired states and their sets.
 const UNITS: [(&str, &str, &str); 8] = [
@@ -210,7 +235,7 @@ async fn a_backup_of_each_release_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_files_is_restored() {
-    for release in [V1_2, V1_3, V1_4, V1_5, V1_6] {
+    for release in [V1_2, V1_3, V1_4, V1_5, V1_6, V1_7] {
         let dir = tempfile::tempdir().unwrap();
         let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
         unpack(&release.file("files.backup.gz"), &path);
@@ -233,6 +258,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
     }
     if release.version == V1_6.version {
         protocol_7::check_records(&store).await;
+    }
+    if release.version == V1_7.version {
+        protocol_8::check_records(&store).await;
     }
     let mut machine = TestMachine::new(release.machine, release.boot);
     machine.key_prefix = DEFAULT_PREFIX;
@@ -305,6 +333,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
     }
     if release.version == V1_6.version {
         protocol_7::check_answers(&machine).await;
+    }
+    if release.version == V1_7.version {
+        protocol_8::check_answers(&machine).await;
     }
     check_user(release, &machine).await;
     store.close().await.unwrap();

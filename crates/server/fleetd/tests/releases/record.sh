@@ -138,10 +138,33 @@ fleetctl cluster front set forum.example.com --error-page down.html --access-log
 while [[ $(fleetctl resolve forum-primary; systemctl list-units --all) == *stand-in* ]]; do sleep 1; done
 fleetctl resolve forum-primary
 
+# 1.7.0: single variables, the servers of the machine, new options, a renewed user, and a strict cluster
+mkdir -p accounts/credentials
+printf '%s\n' PAGE_SIZE=10 THEME=light >accounts/credentials/accounts.env
+cat >accounts/accounts.service <<'END'
+[Service]
+ExecStart=/bin/busybox httpd -f -p 8090
+EnvironmentFile=%d/accounts.env
+LoadCredential=accounts.env
+
+[X-Fleet]
+Port=http:8090
+Domain=accounts.example.com
+DomainBalance=strict-local
+UpdateRetry=no
+UpdateSettleSec=0
+END
+fleetctl apply accounts
+fleetctl credential set --set accounts PAGE_SIZE=50
+fleetctl credential delete --set accounts THEME
+fleetctl credential list --set accounts
+
 fleetctl cordon --reason 'kernel update' "$(cat /etc/machine-id)"
 cd out
 fleetctl cluster user add alice --role operator
+fleetctl cluster user renew alice --file /root/renewed.json
+fleetctl cluster strict enable
 fleetctl cluster status
 fleetctl export exported
-fleetctl cluster backup --no-files records.backup
-fleetctl cluster backup files.backup
+fleetctl cluster backup --allow backup-unencrypted --no-files records.backup
+fleetctl cluster backup --allow backup-unencrypted files.backup

@@ -26,6 +26,7 @@ cp -a @files@/. %{buildroot}
 %pre
 @functions@
 refuse_downgrade
+refuse_old_cluster
 # rpm cannot undo the installation of files: keep the programs for %%post
 if [ "$1" -gt 1 ]; then
     mkdir -p /var/lib/rpm-state/flotilla

@@ -19,11 +19,41 @@ refuse_downgrade() {
     exit 1
 }
 
+# The earliest release that works with this one in a cluster.
+oldest_release=1.7.0
+
+# Refuses to replace a running fleetd if this machine or another one has an older release. The new
+# fleetd could not join them, and the cluster would move this machine's units.
+refuse_old_cluster() {
+    # the fleetd of fleet 1.0 has no such directory
+    [ -d /run/fleet/launched ] || return 0
+    pid=$(systemctl show --property=MainPID --value fleet.service 2>/dev/null) || return 0
+    [ "${pid:-0}" != 0 ] || return 0
+    refuse_release 'this machine' "$("/proc/$pid/exe" --version 2>/dev/null | sed 's/.* //')"
+    # without an answer, the installation continues: it may be the repair
+    machines=$(env -i PATH="$PATH:/usr/local/bin" timeout 20 fleetctl --endpoint=unix:///var/run/fleet.sock \
+        list-machines --no-legend --fields=ip,version 2>/dev/null) || return 0
+    while read -r address release; do
+        refuse_release "the machine at $address" "$release"
+    done <<END
+$machines
+END
+}
+
+# Exits if the machine $1 has a release $2 that is too old.
+refuse_release() {
+    case $2 in [0-9]*.*) ;; *) return 0 ;; esac
+    first=$(printf '%s\n' "$oldest_release" "$2" | sort -V | head -n 1)
+    [ "$first" != "$oldest_release" ] || return 0
+    say "$1 has release $2, and Flotilla $version works only with $oldest_release and later; upgrade to $oldest_release first, or stop fleetd on all machines, upgrade them together, and reboot them"
+    exit 1
+}
+
 # Whether the fleetd in /usr/bin starts with this machine's configuration.
 accepts_configuration() {
     status=0
     problems=$(/usr/bin/fleetd --check-config 2>&1) || status=$?
-    # earlier versions have no such check, and fail with another status
+    # any other status says nothing about the configuration
     [ "$status" -eq 1 ] || return 0
     say "the new fleetd would not start with this configuration:"
     echo "$problems" >&2

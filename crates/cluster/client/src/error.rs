@@ -95,6 +95,9 @@ pub enum HttpError {
     /// The request was not sent, because of a warning.
     #[error("not carried out after a warning")]
     Strict,
+    /// The server's release does not work with this one.
+    #[error(transparent)]
+    TooOld(#[from] model::TooOld),
     /// The connection could not be opened.
     #[error("cannot reach fleetd at {endpoint}")]
     Unreachable {

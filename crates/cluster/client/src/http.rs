@@ -1,6 +1,7 @@
 //! HTTP/1.1 with keep-alive.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_types::warning::{WARNING_HEADER, Warning};
@@ -12,7 +13,7 @@ use percent_encoding::percent_decode;
 use tokio::time::{Instant, timeout};
 
 use crate::servers::{Connection, RequestBody, Servers};
-use crate::{Endpoint, HttpError, Strict};
+use crate::{Endpoint, HttpError, Strict, old_servers};
 
 /// Connections that were idle for longer are not reused: fleetd closes them after 30 s.
 const MAX_IDLE: Duration = Duration::from_secs(20);
@@ -27,6 +28,8 @@ pub(crate) struct Http {
     on_warnings: fn(&[Warning]),
     /// Open connections, with the time at which each became idle.
     idle: Mutex<Vec<(Instant, Connection)>>,
+    /// Whether the release of the servers has been checked.
+    knows_release: AtomicBool,
 }
 
 impl Http {
@@ -44,12 +47,39 @@ impl Http {
             strict,
             on_warnings,
             idle: Mutex::default(),
+            knows_release: AtomicBool::new(false),
         }
     }
 
     /// Sends a request and reads the whole response.
     #[boxed::future]
     pub(crate) async fn exchange(&self, request: &Message) -> Result<Response<Bytes>, HttpError> {
+        self.check_release_before(request).await?;
+        self.send_and_read(request).await
+    }
+
+    /// Keeps a change from reaching a server whose release is too old.
+    async fn check_release_before(&self, request: &Message) -> Result<(), HttpError> {
+        if !old_servers::needs_known_release(&request.method, &request.path) {
+            return Ok(());
+        }
+        for path in old_servers::PROBES {
+            if !self.knows_release.load(Ordering::Relaxed) {
+                let probe = Message {
+                    method: Method::GET,
+                    path: path.to_owned(),
+                    body: None,
+                    extra_time: Duration::ZERO,
+                };
+                self.send_and_read(&probe).await?;
+            }
+        }
+        self.knows_release.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    #[boxed::future]
+    async fn send_and_read(&self, request: &Message) -> Result<Response<Bytes>, HttpError> {
         let (connection, response) = self.send(request).await?;
         let (head, body) = response.into_parts();
         let body = body
@@ -71,6 +101,7 @@ impl Http {
         request: &Message,
         stream: Option<RequestBody>,
     ) -> Result<Response<Incoming>, HttpError> {
+        self.check_release_before(request).await?;
         let (_, response) = match stream {
             None => self.send(request).await?,
             Some(_) => {
@@ -125,6 +156,9 @@ impl Http {
             })?
             .map_err(|error| self.broken(connection.server, error))?;
         tracing::debug!("HTTP {path} {}", response.status());
+        if old_servers::check(endpoint, path, &response)? {
+            self.knows_release.store(true, Ordering::Relaxed);
+        }
         let lines = response.headers().get_all(WARNING_HEADER).iter();
         let lines = lines.map(|line| {
             percent_decode(line.as_bytes())

@@ -31,6 +31,7 @@ mod journal_entry;
 mod json_lines;
 mod machine_names;
 mod namespace;
+mod old_servers;
 mod request;
 mod routes;
 mod servers;

@@ -3,14 +3,14 @@
 mod greet;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use identity::tls::AuthorityReplaced;
 use identity::{CertificateOwner, MEMBER_NAME, Subject, machine_name};
-use model::MachineId;
+use model::{MachineId, TooOld};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::client::TlsStream;
@@ -150,7 +150,7 @@ impl MemberConnector {
 
     /// Connects to one address, without a time limit. After the TLS handshake, this machine
     /// switches to its prepared certificate if the other member already uses a new CA. Both then
-    /// exchange the greeting, which detects clones, unless the other member's release lacks it.
+    /// exchange the greeting, which detects clones.
     pub(super) async fn open(
         &self,
         machine: Option<&MachineId>,
@@ -167,9 +167,10 @@ impl MemberConnector {
         if let Some(owner) = &owner {
             self.identity.follow(owner).await;
         }
-        if greeting::is_expected(stream.get_ref().1) {
-            Box::pin(self.greet(&mut stream, owner.as_ref(), other_address)).await?;
+        if !greeting::is_expected(stream.get_ref().1) {
+            return Err(refuse_without_greeting(address));
         }
+        Box::pin(self.greet(&mut stream, owner.as_ref(), other_address)).await?;
         if !self.access_list.is_in_network(own_address) {
             self.addresses.set_own(own_address);
         }
@@ -200,6 +201,15 @@ impl MemberConnector {
             Subject::User(_) => None,
         }
     }
+}
+
+/// Refuses a member that sends no greeting. It is logged once, because the store repeats its
+/// connections without a message.
+fn refuse_without_greeting(address: &str) -> io::Error {
+    static LOGGED: Once = Once::new();
+    let refusal = TooOld::machine(format_args!("the machine at {address}"), "1.0 or 1.1");
+    LOGGED.call_once(|| tracing::error!(cause = %refusal, "cannot connect to a member"));
+    io::Error::other(refusal)
 }
 
 /// Returns the owner of the other side's certificate, which the handshake has verified.

@@ -115,7 +115,7 @@ async fn exchange_large(
     let stream = connect.await?;
     let body = Full::from(format!("\"{}\"", " ".repeat(LARGE_BYTES)));
     let request = Request::post(PATH).body(body).map_err(io::Error::other)?;
-    // a refusal is an answer too: earlier releases do not know the request
+    // a refusal is an answer too
     if let Ok(response) = send_on(stream, request).await {
         response.json::<String>(2 * LARGE_BYTES).await?;
     }

@@ -1,7 +1,7 @@
 //! Errors of joining the cluster, writing as a member, and committing as the leader.
 
 use etcd_access::Error;
-use model::{Machine, MachineId};
+use model::{Machine, MachineId, TooOld};
 
 /// A machine could not join the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -15,19 +15,19 @@ pub enum JoinError {
         /// The registration of the other machine.
         record: Box<Machine>,
     },
-    /// The releases of fleetd on this machine and another one have no protocol in common.
+    /// The release of another machine is too old for this one.
+    #[error(transparent)]
+    TooOld(TooOld),
+    /// The release of this machine is too old for another one.
     #[error(
-        "fleetd {release} on this machine does not work with {} on machine {} ({:?}): {}",
-        other.version, other.id.short(), other.address,
-        if *is_older { "upgrade this machine" } else { "upgrade that machine first" }
+        "fleetd {release} on this machine does not work with {} on machine {} ({:?}): upgrade this machine",
+        other.version, other.id.short(), other.address
     )]
-    Incompatible {
+    TooNew {
         /// The release on this machine.
         release: String,
         /// The other machine.
         other: Box<Machine>,
-        /// Whether this machine has the older release.
-        is_older: bool,
     },
     /// The records could not be read or written.
     #[error("joining the cluster")]

@@ -26,6 +26,10 @@
 //!
 //! A registration that moves to another lease keeps its create-revision, the machine's generation:
 //! the schedule stays valid.
+//!
+//! A machine does not join a live machine with which it has no protocol in common. The registration
+//! of a machine that was upgraded while it was off lasts for one more lease. All machines wait for its
+//! end, and so join at about the same time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +37,7 @@ use std::time::Duration;
 
 use etcd_access::{Error, LeaseInfo, txn_records};
 use etcd_client::{Compare, KeyValue, Txn, TxnResponse};
-use model::{Machine, MachineId};
+use model::{Machine, MachineId, TooOld};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -47,6 +51,9 @@ const READS_PER_LEASE: u32 = 8;
 
 /// Interval at which a machine reads the records while it waits for the claims of its twin.
 const TWIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval at which a machine reads the records while the registration of another release expires.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of machines with which a joining one compares its release. In a larger cluster they are a
 /// sample, and the leader gives no units to a machine that it cannot work with.
@@ -82,8 +89,8 @@ impl Registry {
     /// belongs to no other machine. On other hardware it takes until the earlier claims have expired.
     ///
     /// # Errors
-    /// [`JoinError::Taken`] if another live machine has the same id, [`JoinError::Incompatible`] if
-    /// another machine runs a release that this one cannot work with.
+    /// [`JoinError::Taken`] if another live machine has the same id. [`JoinError::TooOld`] or
+    /// [`JoinError::TooNew`] if a live machine runs a release that this one cannot work with.
     #[boxed::future]
     pub async fn join(&self, machine: &Machine, ttl: Duration) -> Result<Membership, JoinError> {
         let ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
@@ -94,7 +101,16 @@ impl Registry {
             // read the registration first, because this request notices within the usual timeout
             // that etcd does not answer
             let owner = self.registration_owner(&machine.id).await?;
-            check_releases(machine, &self.first_machines(COMPARED_RELEASES).await?)?;
+            let mut registered = self.first_machines(COMPARED_RELEASES).await?;
+            registered.extend(owner.as_ref().map(|owner| owner.machine.clone()));
+            if let Some(other) = incompatible_machine(machine, &registered) {
+                if self.is_alive(&other.id).await? {
+                    return Err(refusal(machine, other));
+                }
+                absent_for = Duration::ZERO;
+                sleep(EXPIRY_INTERVAL).await;
+                continue;
+            }
             let cluster = self.snapshot(&[RecordKind::Claims]).await?;
             let of_twin = cluster
                 .claims
@@ -298,6 +314,15 @@ impl Registry {
         Ok(membership)
     }
 
+    /// Whether the registration of another machine stays. One without a lease never expires.
+    #[boxed::future]
+    async fn is_alive(&self, id: &MachineId) -> Result<bool, Error> {
+        let Some(owner) = self.registration_owner(id).await? else {
+            return Ok(false);
+        };
+        Ok(owner.lease == 0 || matches!(self.observe(&owner).await?, OwnerStatus::Alive))
+    }
+
     /// Reads the owner's lease repeatedly until it is clear whether the owner renews it.
     async fn observe(&self, owner: &Owner) -> Result<OwnerStatus, Error> {
         let start = Instant::now();
@@ -432,20 +457,69 @@ async fn wait_for_twin(absent_for: Duration, read_at: Instant, ttl: Duration) ->
     }
 }
 
-/// Refuses to join machines that write records which this one misunderstands, or the other way round.
-fn check_releases(machine: &Machine, others: &[Machine]) -> Result<(), JoinError> {
-    let mut others = others.iter();
-    let other =
-        others.find(|other| other.id != machine.id && !other.protocols.overlap(machine.protocols));
-    other.map_or(Ok(()), |other| {
-        Err(JoinError::Incompatible {
-            release: machine.version.clone(),
-            is_older: machine.protocols.latest < other.protocols.earliest,
-            other: Box::new(other.clone()),
-        })
+/// Returns a machine that keeps `machine` from joining, because one of the two would misunderstand the
+/// other's records.
+///
+/// An old machine does not count once a machine that excludes it is registered, including this one.
+/// Release 1.0.0 joins without a check, and must not keep the members from registering again.
+fn incompatible_machine<'a>(machine: &Machine, registered: &'a [Machine]) -> Option<&'a Machine> {
+    let is_excluded = |old: &Machine| {
+        let mut peers = registered.iter().map(|peer| peer.protocols);
+        is_older(old, machine)
+            && peers.any(|peer| peer.overlap(machine.protocols) && !peer.overlap(old.protocols))
+    };
+    registered.iter().find(|other| {
+        other.id != machine.id && !other.protocols.overlap(machine.protocols) && !is_excluded(other)
     })
+}
+
+fn is_older(machine: &Machine, other: &Machine) -> bool {
+    machine.protocols.latest < other.protocols.earliest
+}
+
+fn refusal(machine: &Machine, other: &Machine) -> JoinError {
+    if is_older(machine, other) {
+        return JoinError::TooNew {
+            release: machine.version.clone(),
+            other: Box::new(other.clone()),
+        };
+    }
+    let name = format_args!("machine {} ({})", other.id.short(), other.address);
+    JoinError::TooOld(TooOld::machine(name, &other.version))
 }
 
 fn seconds(seconds: i64) -> Duration {
     Duration::from_secs(seconds.unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    /// The machine that keeps m1 with the protocols 8 to 9 from joining.
+    fn obstacle(registered: &[(&str, (u32, u32))]) -> Option<String> {
+        let machine = |&(id, protocols): &(&str, (u32, u32))| Machine {
+            protocols: protocols.into(),
+            ..Machine::new(MachineId::parse(id).unwrap())
+        };
+        let registered = Vec::from_iter(registered.iter().map(machine));
+        incompatible_machine(&machine(&("m1", (8, 9))), &registered).map(|it| it.id.to_string())
+    }
+
+    #[test]
+    fn a_machine_joins_the_previous_release_but_no_older_one() {
+        assert_eq!(obstacle(&[("m1", (1, 4)), ("m2", (1, 8))]), None);
+        let mixed = [("m1", (1, 8)), ("m2", (1, 8)), ("m3", (1, 7))];
+        assert_eq!(obstacle(&mixed).unwrap(), "m3");
+    }
+
+    #[test]
+    fn an_old_machine_keeps_no_member_out_of_an_upgraded_cluster() {
+        assert_eq!(obstacle(&[("m1", (8, 9)), ("m3", (1, 1))]), None);
+        assert_eq!(obstacle(&[("m2", (8, 9)), ("m3", (1, 1))]), None);
+        let later = [("m2", (8, 9)), ("m3", (10, 10))];
+        assert_eq!(obstacle(&later).unwrap(), "m3");
+    }
 }

@@ -100,6 +100,7 @@ pub mod stand_in;
 pub mod superseded;
 pub mod text;
 mod time_span;
+mod too_old;
 pub mod unit;
 mod unknown_fields;
 mod versions;
@@ -136,6 +137,7 @@ pub use rollout::Rollout;
 pub use shared_map::{SharedMap, SharedSet};
 pub use spec::UnitSpec;
 pub use time_span::{format_time_span, parse_time_span};
+pub use too_old::TooOld;
 pub use unit::{
     Assignment, DesiredState, FailedAttempt, MoveRequest, RanOn, Reschedule, Unit, UnitRecord,
     UnitState,

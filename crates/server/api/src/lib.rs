@@ -18,6 +18,7 @@ mod json;
 mod judge;
 mod machine_addresses;
 pub mod metrics;
+mod old_clients;
 mod on_demand;
 mod page_cache;
 mod page_token;

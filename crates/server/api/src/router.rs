@@ -40,6 +40,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
     Router::new()
         .nest_service("/fleet/ui", web_page::router(routes.clone(), closing))
         .fallback_service(routes)
+        .layer(middleware::from_fn(crate::old_clients::refuse))
         .layer(middleware::map_response(remove_allow_header))
         .layer(middleware::map_request(unread_body::discard))
         .layer(middleware::from_fn(request_limits::refuse_excess))

@@ -255,7 +255,7 @@ async fn send(
 fn is_temporary(error: &ClientError, token: &JoinToken) -> bool {
     match error {
         ClientError::Http(HttpError::Unreachable { source, .. }) => tls_error(source).is_none(),
-        ClientError::Http(_) => true,
+        ClientError::Http(error) => !matches!(error, HttpError::TooOld(_)),
         // A token that the operator has chosen names no CA. It may be refused at first, because
         // `cluster init` activates it only after fleetd has started.
         ClientError::Api { code: 403, .. } => token.ca.is_none(),

@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use identity::{CertificateOwner, Subject};
+use model::Protocols;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -20,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::certificate_owner;
 use crate::access_list::join_port;
-use crate::greeting::{Greeting, Verdict, is_expected, receive, send};
+use crate::greeting::{Greeting, Verdict, receive, send};
 use crate::instances::Instance;
 use crate::{Caller, MemberConnector};
 
@@ -37,7 +38,7 @@ impl MemberConnector {
     /// is cancelled when another instance of that machine is admitted.
     ///
     /// # Errors
-    /// The connection breaks, or one of the two sides is a copy.
+    /// The connection breaks, one of the two sides is a copy, or their releases do not work together.
     pub(crate) async fn greet(
         &self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -49,9 +50,15 @@ impl MemberConnector {
             instance: instances.own.clone(),
             port: instances.port,
             is_copy: instances.original().is_some(),
+            protocols: Some(Protocols::SUPPORTED),
         };
         send(stream, &own).await?;
         let other: Greeting = receive(stream).await?;
+        if !other.is_compatible() {
+            return Err(io::Error::other(
+                "the releases of the two machines do not work together; upgrade the older one",
+            ));
+        }
         let is_this_process = other.instance == own.instance;
         let other_address = join_port(&ip.to_string(), other.port);
         let member = match self.access_list().caller(owner) {
@@ -107,7 +114,7 @@ impl MemberConnector {
     }
 
     /// Returns the ID of the instance at an address, if it has the certificate of `owner` and is no
-    /// copy. A release before 1.2.0 sends no greeting; its ID counts as empty.
+    /// copy.
     pub(crate) async fn instance_at(
         &self,
         owner: &CertificateOwner,
@@ -124,10 +131,6 @@ impl MemberConnector {
             let presented = certificate_owner(session)?;
             if presented.fingerprint != owner.fingerprint {
                 return None;
-            }
-            let sends_greeting = is_expected(session);
-            if !sends_greeting {
-                return Some(String::new());
             }
             let greeting: Greeting = receive(&mut stream).await.ok()?;
             (!greeting.is_copy).then_some(greeting.instance)

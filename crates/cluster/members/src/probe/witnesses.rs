@@ -29,7 +29,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_QUESTION_BYTES: usize = 1 << 20;
 const MAX_ANSWER_BYTES: usize = 1 << 10;
 
-/// The body of the request. Flotilla 1.1.0 sends none, and ignores it.
+/// The body of the request.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Question {

@@ -25,6 +25,7 @@ on_both!(
     rebooted_machine_joins_before_its_old_lease_expires,
     cloned_machine_id_is_refused,
     machine_without_a_common_protocol_is_refused,
+    machines_that_were_upgraded_while_off_join_by_themselves,
     only_one_of_two_machines_with_the_same_id_joins,
     former_member_writes_nothing,
     expired_lease_ends_the_renewals,
@@ -186,22 +187,47 @@ async fn rebooted_machine_joins_before_its_old_lease_expires(server: Server) {
     assert_eq!(cluster.machines["m1"].boot_id, "boot-2");
 }
 
+fn machine_of_1_0(name: &str) -> model::Machine {
+    model::Machine {
+        protocols: Protocols::FIRST,
+        ..machine(name, "old boot")
+    }
+}
+
 async fn machine_without_a_common_protocol_is_refused(server: Server) {
     let registry = server.registry().await;
-    let mut later = machine("m1", "boot");
-    later.version = "9.0.0".to_owned();
-    later.protocols = Protocols {
-        earliest: Protocols::SUPPORTED.latest + 1,
-        latest: Protocols::SUPPORTED.latest + 1,
+    let old = registry.join(&machine_of_1_0("m1"), SHORT_TTL).await;
+    let old = old.unwrap();
+    let new = machine("m2", "boot");
+    let refusal = tokio::select! {
+        joined = registry.join(&new, TTL) => joined.unwrap_err().to_string(),
+        _ = old.keep_alive() => panic!("the lease has expired"),
     };
-    registry.join(&later, TTL).await.unwrap();
-    let refusal = registry.join(&machine("m2", "boot"), TTL).await;
-    assert_eq!(
-        refusal.unwrap_err().to_string(),
-        "fleetd 1.0.0 on this machine does not work with 9.0.0 on machine m1 (\"m1.example\"): upgrade this \
-         machine"
+    assert!(
+        refusal.starts_with("machine m1 (m1.example) has release 1.0.0, and Flotilla ")
+            && refusal.contains("; upgrade to 1.7.0 first, or stop fleetd on all machines"),
+        "{refusal}"
     );
-    registry.join(&later, TTL).await.unwrap();
+
+    old.leave().await.unwrap();
+    let new = registry.join(&new, SHORT_TTL).await.unwrap();
+    let old = machine_of_1_0("m1");
+    let refusal = tokio::select! {
+        joined = registry.join(&old, TTL) => joined.unwrap_err().to_string(),
+        _ = new.keep_alive() => panic!("the lease has expired"),
+    };
+    assert!(refusal.ends_with(": upgrade this machine"), "{refusal}");
+}
+
+async fn machines_that_were_upgraded_while_off_join_by_themselves(server: Server) {
+    let registry = server.registry().await;
+    let names = ["m1", "m2", "m3"];
+    for old in names.map(machine_of_1_0) {
+        registry.join(&old, SHORT_TTL).await.unwrap();
+    }
+    let [m1, m2, m3] = names.map(|name| machine(name, "new boot"));
+    let join = |machine| registry.join(machine, TTL);
+    tokio::try_join!(join(&m1), join(&m2), join(&m3)).unwrap();
 }
 
 async fn cloned_machine_id_is_refused(server: Server) {

@@ -170,7 +170,7 @@ impl MembershipKeeper {
                     report_refusal(&registration.machine, &error);
                     self.publish_duplicate(&registration).await;
                 }
-                Err(error @ JoinError::Incompatible { .. }) => {
+                Err(error @ (JoinError::TooOld(_) | JoinError::TooNew { .. })) => {
                     report_refusal(&registration.machine, &error);
                 }
                 Err(error) => self.report_unreachable(&error),

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use api_types::v2::Member;
 use clap::Args;
 use client::Client;
+use model::TooOld;
 use terminal::output;
 use tokio::time::{Instant, sleep};
 
@@ -36,6 +37,8 @@ first=$(process); sleep 3
 [ "$first" != 0 ] && [ "$first" = "$(process)" ] && exec fleetctl version
 journalctl --unit=fleet.service --lines=10 --output=cat >&2; exit 1"#;
 
+const REFUSED: &str = "Upgraded no machine";
+
 /// How long a restarted fleetd may take to catch up.
 const RETURN_LIMIT: Duration = Duration::from_secs(120);
 
@@ -50,10 +53,16 @@ struct Turn<'a> {
 
 pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     let before = members(client).await?;
+    require_recent_members(&before)?;
     let hosts = match options.hosts.as_slice() {
         [] => Host::inspect_all(&destinations(&before)?).await?,
         named => Host::inspect_all(named).await?,
     };
+    // the cluster does not know the release of a machine that it has refused
+    for host in &hosts {
+        TooOld::check_machine(host, host.version.as_deref().unwrap_or_default())
+            .context(REFUSED)?;
+    }
     let has_front = super::front::is_enabled(client).await?;
     let turns = hosts.iter().map(|host| {
         let member = before
@@ -98,6 +107,15 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             .await
             .context("Stopped the upgrade")?;
         output::print(&format!("{host} runs Flotilla {version}"));
+    }
+    Ok(())
+}
+
+/// Fails if a member would not work with the first machine that is upgraded.
+fn require_recent_members(members: &[Member]) -> Result<()> {
+    for member in members {
+        let name = format_args!("the machine at {}", member.address);
+        TooOld::check_machine(name, &member.version).context(REFUSED)?;
     }
     Ok(())
 }
@@ -157,4 +175,25 @@ async fn members(client: &Client) -> Result<Vec<Member>> {
 
 fn is_up(member: &Member) -> bool {
     member.online == Some(true) && !member.behind
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_member_before_the_previous_release_prevents_the_upgrade() {
+        let check = |versions: [&str; 3]| {
+            let members = versions.map(|version| Member {
+                address: "10.0.0.2:7443".to_owned(),
+                version: version.to_owned(),
+                ..Member::default()
+            });
+            require_recent_members(&members).map_err(|error| format!("{error:#}"))
+        };
+        // a member that is offline has no version
+        assert_eq!(check(["1.7.0", "2.0.0", ""]), Ok(()));
+        let start = "Upgraded no machine: the machine at 10.0.0.2:7443 has release 1.6.0, and ";
+        assert!(check(["1.7.0", "1.6.0", "1.7.0"]).is_err_and(|text| text.starts_with(start)));
+    }
 }

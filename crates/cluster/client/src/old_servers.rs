@@ -1,0 +1,102 @@
+//! Refuses a fleetd that is older than the previous release, by the `Server` header of its responses.
+//!
+//! Such a server could ignore a part of a request. So a client sends no change through API v2 before
+//! it has seen a response. API v1 is that of fleet 1.0, and works with every server.
+
+use std::fmt::Display;
+
+use hyper::header::SERVER;
+use hyper::{Method, Response};
+use model::TooOld;
+
+/// The requests that show the server's release. The first needs no store, so that it delays no repair
+/// of a cluster. The second is needed only for version 1.0.
+pub(crate) const PROBES: [&str; 2] = ["/fleet/v1/discovery", "/fleet/v2/lost-machines"];
+
+/// These requests work with any release, because they show which machines must be upgraded.
+const LISTS_OF_MACHINES: [&str; 2] = ["/fleet/v2/machines", "/fleet/v2/cluster"];
+
+/// A machine that joins has no certificate, and would get no answer to a probe.
+const JOIN: &str = "/fleet/v2/cluster/join";
+
+/// Whether a request must wait until the server's release is known.
+pub(crate) fn needs_known_release(method: &Method, path: &str) -> bool {
+    method != Method::GET && is_v2(path) && path != JOIN
+}
+
+/// Checks the response to a request for `path`. Returns whether it shows that the server is recent
+/// enough, or does not tell its release.
+pub(crate) fn check<B>(
+    endpoint: impl Display,
+    path: &str,
+    response: &Response<B>,
+) -> Result<bool, TooOld> {
+    let header = response.headers().get(SERVER);
+    let version = header.and_then(|it| it.to_str().ok()?.strip_prefix("fleetd/"));
+    let version = version.unwrap_or_default();
+    let Err(refusal) = TooOld::check_machine(format_args!("the server at {endpoint}"), version)
+    else {
+        return Ok(true);
+    };
+    // fleet has the same header as Flotilla 1.0.0, but fails all requests of API v2
+    let has_v2 = is_v2(path) && response.status().is_success();
+    let may_be_fleet = (version.starts_with("0.") || version.starts_with("1.0.")) && !has_v2;
+    let route = path.split('?').next().unwrap_or_default();
+    let is_checked = is_v2(route) || PROBES.contains(&route);
+    if may_be_fleet || !is_checked || LISTS_OF_MACHINES.contains(&route) {
+        return Ok(false);
+    }
+    Err(refusal)
+}
+
+fn is_v2(path: &str) -> bool {
+    path.starts_with("/fleet/v2/")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn verdict(server: &str, path: &str, status: u16) -> Option<bool> {
+        let response = Response::builder().status(status).header(SERVER, server);
+        check("m1", path, &response.body(()).unwrap()).ok()
+    }
+
+    #[test]
+    fn an_old_server_is_refused_in_api_v2() {
+        assert_eq!(verdict("fleetd/1.6.0", "/fleet/v2/units", 200), None);
+        assert_eq!(verdict("fleetd/1.3.0", PROBES[0], 200), None);
+        assert_eq!(verdict("fleetd/1.0.0", PROBES[1], 200), None);
+        for server in ["fleetd/1.7.0", "fleetd/3.0.0", "nginx/1.2.0"] {
+            assert_eq!(verdict(server, "/fleet/v2/units", 200), Some(true));
+        }
+    }
+
+    #[test]
+    fn an_old_server_still_lists_its_machines() {
+        for path in [
+            "/fleet/v2/machines",
+            "/fleet/v2/cluster?diagnose=now",
+            "/fleet/v1/state",
+        ] {
+            assert_eq!(verdict("fleetd/1.6.0", path, 200), Some(false), "{path}");
+        }
+    }
+
+    #[test]
+    fn fleet_1_0_is_not_refused() {
+        assert_eq!(verdict("fleetd/1.0.0", PROBES[0], 200), Some(false));
+        assert_eq!(verdict("fleetd/1.0.0", "/fleet/v2/units", 404), Some(false));
+        assert_eq!(verdict("fleetd/1.0.0", "/fleet/v1/units", 200), Some(false));
+    }
+
+    #[test]
+    fn changes_wait_for_the_release_of_the_server() {
+        assert!(needs_known_release(&Method::PUT, "/fleet/v2/units"));
+        assert!(!needs_known_release(&Method::GET, "/fleet/v2/units"));
+        assert!(!needs_known_release(&Method::PUT, "/fleet/v1/units/a"));
+        assert!(!needs_known_release(&Method::POST, JOIN));
+    }
+}

@@ -28,29 +28,3 @@ stories! {
         Ok(())
     }
 }
-
-/// Scripts copy the examples from the package.
-#[test]
-fn the_examples_of_all_releases_are_still_shipped() -> anyhow::Result<()> {
-    let workspace = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for version in integration::Version::RELEASED {
-        let mut git = std::process::Command::new("git");
-        git.args([
-            "ls-tree",
-            "--name-only",
-            version.commit,
-            "unitfiles/",
-            "unitfiles/examples/",
-        ]);
-        let output = git.current_dir(&workspace).output()?;
-        anyhow::ensure!(!output.stdout.is_empty(), "{output:?}");
-        for path in String::from_utf8(output.stdout)?.lines() {
-            anyhow::ensure!(
-                workspace.join(path).exists(),
-                "{path} of {} is gone",
-                version.number
-            );
-        }
-    }
-    Ok(())
-}

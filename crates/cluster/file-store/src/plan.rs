@@ -171,15 +171,8 @@ impl Situation<'_> {
         };
         let mut eligible = Vec::from_iter(ranking.iter().copied().filter(is_candidate));
         let mut chosen = self.take_for_zones(&holders, &mut eligible);
-        // A machine without a zone may run an earlier release, which expects all machines to follow
-        // the plain ranking. The copies for zones are then made in addition to the missing ones.
-        let has_machine_without_zone = self.copies.zones.len() < self.copies.machines.len();
-        if has_machine_without_zone {
-            chosen.extend(ranking.iter().copied().filter(is_candidate).take(missing));
-        } else {
-            let missing = missing.saturating_sub(chosen.len());
-            chosen.extend(eligible.into_iter().take(missing));
-        }
+        let missing = missing.saturating_sub(chosen.len());
+        chosen.extend(eligible.into_iter().take(missing));
         chosen.contains(&self.machine)
     }
 

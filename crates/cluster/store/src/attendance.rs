@@ -75,8 +75,6 @@ async fn answer_beats(
             () = invitation.notified() => pulse.is_invitation = true,
             _ = leadership.changed() => {}
         }
-        // while a member runs a release without clients, every client must take a copy
-        pulse.is_invitation |= !members::all_serve_clients(&node.members.borrow());
         pulse.revision = node.state().revision();
         let view = Some(node.view());
         if view != known_view {
@@ -173,9 +171,7 @@ impl Node {
     /// Whether a new member with this name should be a client.
     pub(crate) fn has_enough_copies_without(&self, name: &str) -> bool {
         let members = self.members.borrow();
-        members.len() >= self.wanted_copies()
-            && members::all_serve_clients(&members)
-            && members.values().all(|member| member.name != name)
+        members.len() >= self.wanted_copies() && members.values().all(|member| member.name != name)
     }
 
     /// Removes a standby, and waits until raft does not count on it any more.
@@ -198,7 +194,7 @@ impl Node {
         let members = Arc::clone(&self.members.borrow());
         // a leader that was removed only hands over
         let is_listed = members.contains_key(&self.member.identity.member_id);
-        if !is_listed || !members::all_serve_clients(&members) {
+        if !is_listed {
             return;
         }
         let holders = members.values().map(|member| Holder {

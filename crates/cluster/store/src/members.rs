@@ -91,11 +91,6 @@ pub(crate) fn removal(name: &str) -> DeleteRangeRequest {
     }
 }
 
-/// Whether the cluster may have clients. Releases before 1.2.0 serve none, and cannot find them.
-pub(crate) fn all_serve_clients(members: &Members) -> bool {
-    members.values().all(|member| member.serves_clients)
-}
-
 /// Removes the members with these names.
 pub(crate) fn remove_all(names: &[String]) -> Op {
     let delete = |name: &String| RequestOp {

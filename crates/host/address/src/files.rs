@@ -34,8 +34,6 @@ const TIMER_SLACK_DIVISOR: u64 = 8;
 /// A lifetime is renewed this much early, so that rounding down loses little: 12.1 s become 12 s,
 /// whereas 11.99 s would become 11 s.
 const RENEWAL_LEAD: Duration = Duration::from_millis(100);
-/// Raise this to have fleetd replace the running services of earlier releases.
-const SERVICE_REVISION: u32 = 1;
 
 /// The right of this machine to have an address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,24 +94,15 @@ pub struct Report {
     pub added: bool,
     /// Why the machine does not have the address; may be empty.
     pub problem: String,
-    /// The revision of the service that has added the address; 0 for release 1.1.0.
-    #[serde(default)]
-    revision: u32,
 }
 
 impl Report {
-    /// Creates the report of a service of this release.
+    /// Creates a report.
     pub fn new(added: bool, problem: &str) -> Report {
         Report {
             added,
             problem: problem.to_owned(),
-            revision: if added { SERVICE_REVISION } else { 0 },
         }
-    }
-
-    /// Whether the service of an earlier release has added the address, and is to be replaced.
-    pub fn is_outdated(&self) -> bool {
-        self.added && self.revision < SERVICE_REVISION
     }
 }
 
@@ -301,13 +290,6 @@ mod tests {
         assert_eq!(lifetime(92_100), Some((7, Duration::MAX)));
         assert_eq!(lifetime(98_300), None);
         assert!(grant.is_valid(at(99_100)) && !grant.is_valid(at(99_200)));
-    }
-
-    #[test]
-    fn service_of_release_1_1_is_outdated() {
-        let earlier: Report = serde_json::from_str(r#"{"added":true,"problem":""}"#).unwrap();
-        assert!(earlier.is_outdated());
-        assert!(!Report::new(true, "").is_outdated() && !Report::default().is_outdated());
     }
 
     #[test]

@@ -218,7 +218,6 @@ impl Interfaces {
                 of_unit: text.contains("unit"),
                 is_permanent: !text.contains("unit"),
                 is_secondary: text.contains("secondary"),
-                has_prefix_route: !text.contains("noprefixroute"),
             };
             Interface {
                 name: format!("eth{index}"),

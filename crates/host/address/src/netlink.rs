@@ -28,9 +28,8 @@ pub use socket::{Monitor, change, dump, request};
 
 /// The metric of the route to a unit's network. The machine's own routes have lower ones, and win.
 const ROUTE_METRIC: u32 = 1 << 20;
-/// From `linux/if_link.h` and `linux/ip.h`.
+/// From `linux/if_link.h`.
 const IFLA_INET_CONF: u16 = 1;
-const IPV4_DEVCONF_PROMOTE_SECONDARIES: u16 = 20;
 
 /// Returns the addresses of all interfaces. None is marked as that of a unit.
 pub(crate) fn addresses() -> io::Result<Vec<InterfaceAddress>> {
@@ -51,18 +50,6 @@ pub(crate) fn apply(change: &Change, lifetime: u32) -> io::Result<()> {
             let message = address_message(address.network, address.interface);
             let gone = [Errno::EADDRNOTAVAIL, Errno::ENODEV];
             socket::change(RouteNetlinkMessage::DelAddress(message), 0, &gone)
-        }
-        Change::PromoteSecondaries(interface) => {
-            enable_ipv4_option(*interface, IPV4_DEVCONF_PROMOTE_SECONDARIES)
-        }
-        Change::Restore(address) => {
-            // set the machine's own address again, unchanged, so that the kernel gives the route of
-            // its network that address's lifetime again
-            let mut messages = address_messages()?.into_iter();
-            let same = messages.find(|it| parse_address(it).as_ref() == Some(address));
-            same.map_or(Ok(()), |message| {
-                socket::change(RouteNetlinkMessage::NewAddress(message), NLM_F_REPLACE, &[])
-            })
         }
     }
 }
@@ -161,7 +148,6 @@ fn parse_address(message: &AddressMessage) -> Option<InterfaceAddress> {
         of_unit: false,
         is_permanent: flags.contains(AddressFlags::Permanent),
         is_secondary: flags.contains(AddressFlags::Secondary),
-        has_prefix_route: !flags.contains(AddressFlags::Noprefixroute),
     })
 }
 

@@ -44,62 +44,22 @@ pub(crate) fn changes(
     must_renew: bool,
     interfaces: &Interfaces,
 ) -> Vec<Change> {
-    let (mut before_put, mut after_put) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
     let mut is_in_place = false;
     for interface in &interfaces.0 {
         let is_target = target.is_some_and(|target| target.interface == interface.index);
         let present = interfaces.of_unit(ip);
         for address in present.filter(|it| it.interface == interface.index) {
-            if has_legacy_form(address) {
-                // the new form comes first, so that no packet is lost
-                after_put.extend(undo_legacy_form(address, interface, is_target));
-            } else if is_target && !precedes_own(address, interface) {
+            if is_target && !precedes_own(address, interface) {
                 is_in_place = true;
             } else {
-                before_put.push(Change::Delete(*address));
+                changes.push(Change::Delete(*address));
             }
         }
     }
     let put = target.filter(|_| must_renew || !is_in_place);
-    before_put
-        .into_iter()
-        .chain(put.map(Change::Put))
-        .chain(after_put)
-        .collect()
-}
-
-/// Whether the address has a network, which is how release 1.1.0 added it: 10.0.0.50/24 instead of
-/// 10.0.0.50/32.
-fn has_legacy_form(address: &InterfaceAddress) -> bool {
-    match address.network.ip {
-        IpAddr::V4(_) => !address.network.is_host(),
-        IpAddr::V6(_) => address.has_prefix_route,
-    }
-}
-
-/// Returns the changes that get rid of an address in the legacy form, without harm to the machine's
-/// own addresses and routes.
-fn undo_legacy_form(
-    address: &InterfaceAddress,
-    interface: &Interface,
-    is_target: bool,
-) -> Vec<Change> {
-    let others = interface.addresses.iter().filter(|other| *other != address);
-    let mut in_network = others.filter(|other| address.network.contains(other.network.ip));
-    let delete = Change::Delete(*address);
-    if address.network.ip.is_ipv4() {
-        let has_secondaries = !address.is_secondary && in_network.any(|it| it.is_secondary);
-        let promote = has_secondaries.then_some(Change::PromoteSecondaries(interface.index));
-        return promote.into_iter().chain([delete]).collect();
-    }
-    // IPv6: restore the machine's own addresses that provide the route to this network
-    let with_route = in_network.filter(|it| it.is_own() && it.has_prefix_route && !it.is_secondary);
-    // on the target, `Put` has converted the IPv6 address in place, so no legacy form remains
-    let delete = (!is_target).then_some(delete);
-    delete
-        .into_iter()
-        .chain(with_route.copied().map(Change::Restore))
-        .collect()
+    changes.extend(put.map(Change::Put));
+    changes
 }
 
 /// Whether an IPv4 address comes before the machine's first own address on the interface, and so
@@ -131,8 +91,6 @@ mod tests {
                 None => format!("put on eth{interface}"),
             },
             Change::Delete(address) => format!("delete {}", address.network),
-            Change::PromoteSecondaries(_) => "promote".to_owned(),
-            Change::Restore(address) => format!("restore {}", address.network),
         };
         let changes = changes(address.ip(), target, false, &interfaces);
         changes
@@ -169,33 +127,5 @@ mod tests {
         );
         assert_eq!(plan("10.0.1.7/16"), "put on eth0");
         assert_eq!(plan("10.0.0.7/32"), "put on eth0");
-    }
-
-    #[test]
-    fn address_of_release_1_1_loses_its_network_without_harm() {
-        for (address, present, expected) in [
-            (
-                "10.0.0.50/24",
-                "10.0.0.7/24, 10.0.0.50/24 unit secondary",
-                "put on eth0; delete 10.0.0.50/24",
-            ),
-            (
-                "10.0.0.50/24",
-                "10.0.0.50/24 unit, 10.0.0.7/24 secondary",
-                "put on eth0; promote; delete 10.0.0.50/24",
-            ),
-            (
-                "fd00::50/64",
-                "fd00::50/64 unit, fd00::7/64, fd00::8/64 secondary",
-                "put on eth0; restore fd00::7/64",
-            ),
-            (
-                "fd00::50/64",
-                "fd00::50/64 unit noprefixroute, fd00::7/64",
-                "",
-            ),
-        ] {
-            assert_eq!(plan(address, &[present]), expected, "{present}");
-        }
     }
 }

@@ -181,7 +181,7 @@ impl Addresses {
             return;
         };
         let mut renewals = tenure.membership.renewals();
-        let mut service = AddressService::new(&*self.systemd, &self.files, ip);
+        let service = AddressService::new(&*self.systemd, &self.files, ip);
         while self.claims.is_current(&tenure) {
             renewals.borrow_and_update();
             if self.files.has_expired(ip) {

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::Arc;
 
 use address::AddressFiles;
 use model::UnitState;
@@ -15,7 +14,6 @@ use tokio::sync::watch;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
-use crate::blocking::run_blocking;
 use crate::claims::Claims;
 use crate::containers::Containers;
 use crate::content_source::ContentSource;
@@ -90,15 +88,9 @@ impl Agent {
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
         let claims = Arc::new(Claims::new(registry.clone()));
         let fence = Fence::new(claims.clone(), systemd.clone(), files.clone());
-        // Start the guard, which stops fenced units when the lease ends, before `adopt` rewrites
-        // their drop-ins. An earlier release used timers for that, and the new drop-ins detach the
-        // units from them.
         fence.check_guard().await;
         if files.adopt()? {
             systemd.reload().await?;
-        }
-        if files.has_late_units() {
-            tokio::spawn(mark_late_units(Arc::downgrade(&files), systemd.clone()));
         }
         Box::pin(files.recover_data(&*systemd)).await?;
         remove_leftovers(&*systemd, &files).await;
@@ -218,19 +210,5 @@ impl Agent {
         let addresses = versions.flat_map(|version| &version.spec.requirements.addresses);
         let mut grants = addresses.filter_map(|address| files.read_grant(address.ip()));
         grants.any(|grant| grant.until > boot_time())
-    }
-}
-
-/// Completes the upgrade of the units with containers that were starting during it.
-async fn mark_late_units(files: Weak<UnitFiles>, systemd: Arc<dyn Systemd>) {
-    const PAUSE: Duration = Duration::from_secs(2);
-    while let Some(files) = files.upgrade().filter(|it| it.has_late_units()) {
-        let marked = run_blocking(move || files.mark_late_units()).await;
-        if matches!(marked, Ok(Ok(true)))
-            && let Err(error) = systemd.reload().await
-        {
-            tracing::warn!(%error, "cannot give systemd the drop-ins of units with containers");
-        }
-        tokio::time::sleep(PAUSE).await;
     }
 }

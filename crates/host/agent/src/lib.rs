@@ -79,5 +79,5 @@ pub use fence::Fence;
 pub use isolation::has_units_to_start_alone;
 pub use own_units::OwnUnits;
 pub use podman::Podman;
-pub use unit_files::{Directories, FileError, UnitHistory};
+pub use unit_files::{Directories, FileError, UnitHistory, migrate_drop_ins};
 pub use volumes::VolumeLink;

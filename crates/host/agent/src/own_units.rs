@@ -163,7 +163,7 @@ impl OwnUnitGuard {
             return None;
         }
         let in_fleet_directory = self.files.path(name);
-        let exists = |path: &PathBuf| path.symlink_metadata().is_ok() && !dns::is_alias(path);
+        let exists = |path: &PathBuf| path.symlink_metadata().is_ok();
         let others = self.other_directories.iter();
         let found = others
             .map(|directory| directory.join(name.as_str()))

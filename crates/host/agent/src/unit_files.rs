@@ -16,6 +16,7 @@ pub(crate) mod exec;
 mod history;
 mod hooks;
 mod launch_marks;
+mod migration;
 mod own_services;
 mod provisional;
 mod quadlets;
@@ -40,6 +41,7 @@ pub(crate) use error::OrFileError;
 pub use history::UnitHistory;
 use hooks::HOOKS;
 pub(crate) use hooks::credentials::{Credential, Credentials};
+pub use migration::migrate_drop_ins;
 use parking_lot::Mutex;
 pub(crate) use provisional::ProvisionalUnits;
 use quadlets::read_stored_text;
@@ -238,13 +240,11 @@ impl UnitFiles {
     }
 
     /// Writes a unit's file. Fails if there is one that fleetd has not written. Returns whether
-    /// a drop-in or an alias has changed, which systemd may not notice.
+    /// a drop-in has changed, which systemd may not notice.
     pub(crate) fn write(&self, contents: &Contents<'_>) -> Result<bool, FileError> {
         let _lock = self.unit_file_lock.lock();
         let (name, Version { hash, file, .. }) = (contents.unit(), contents.version);
         let path = self.path(name);
-        // the name may be a former name of one of fleetd's DNS services; the unit takes precedence
-        let mut is_changed = self.release_alias(name)?;
         let is_new = !self.is_managed(name);
         if is_new {
             if path.symlink_metadata().is_ok() {
@@ -253,7 +253,7 @@ impl UnitFiles {
             self.write_receipt(name, *hash)?;
             self.history.begin(name);
         }
-        is_changed |= hooks::run(|hook| hook.before_write(self, contents))?;
+        let mut is_changed = hooks::run(|hook| hook.before_write(self, contents))?;
         // after a boot the file is usually there already, and its unit must start on a full disk too
         match contents.generated {
             Some(generated) => write_if_changed(&path, &generated.service)?,

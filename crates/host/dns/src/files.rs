@@ -23,7 +23,7 @@ impl NameFiles {
     }
 
     /// The resolv.conf for the resolver on the loopback interface; a copy of the machine's while its
-    /// socket is down. Services that release 1.2.0 has installed mount it.
+    /// socket is down.
     pub(crate) fn resolv_conf(&self) -> PathBuf {
         self.directory.join("resolv.conf")
     }

@@ -56,7 +56,7 @@ pub use publish::{publish_zone, wait_until_used};
 pub use reply::{Query, Role, Transport};
 pub use server::serve;
 pub use table::keep_table;
-pub use units::{NameUnits, is_alias};
+pub use units::NameUnits;
 pub use view::View;
 pub use view_files::UnitView;
 

@@ -119,9 +119,6 @@ async fn mount_in_services(tools: &Tools) -> io::Result<()> {
     };
     let mut services = BTreeSet::from_iter(tools.wanted_by(RELAY_LINK_SERVICE).await?);
     services.extend(tools.wanted_by(RESOLVER_SOCKET).await?);
-    // drop-ins of release 1.3.0 want the service under its former name
-    let former = crate::units::former_name(RELAY_LINK_SERVICE);
-    services.extend(tools.wanted_by(&former).await?);
     stream::iter(services)
         .for_each_concurrent(PARALLEL_MOUNTS, mount)
         .await;

@@ -317,21 +317,10 @@ impl Server {
         if self.role == Role::Authority
             && let Some(name) = query.name().filter(|name| Routes::have_name(name))
         {
-            if let Some(routes) = &*self.routes.get() {
-                return query.reply(
-                    Some(&routes.zone(&name, os::time::boot_time())),
-                    None,
-                    rotation,
-                );
-            }
-            // The file of the routes is missing. During an upgrade, the zone that release 1.4.0 has
-            // written still contains them. If the zone lacks the name, do not reply, so that Caddy
-            // waits.
-            let zone = self.zone.get();
-            let has_name = Option::as_ref(&zone).is_some_and(|zone| zone.records(&name).is_some());
-            if !has_name {
-                return None;
-            }
+            // without the file of the routes, do not reply, so that Caddy waits
+            let routes = self.routes.get();
+            let zone = Option::as_ref(&routes)?.zone(&name, os::time::boot_time());
+            return query.reply(Some(&zone), None, rotation);
         }
         query.reply(
             Option::as_ref(&self.zone.get()),

@@ -8,7 +8,7 @@
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use model::names::{DOMAIN, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SOCKET};
 use model::own_service as table;
@@ -26,10 +26,6 @@ const ROUTE_PATH: &str = table::ROUTE_PATH.name;
 const ROUTE_SERVICE: &str = table::ROUTE.name;
 const ROUTE_SCRIPT: &str = "resolved-route.sh";
 const RESOLVED: &str = "systemd-resolved.service";
-
-/// The services that also have their [former name](former_name), unless a user's unit has it. The
-/// drop-ins that release 1.3.0 has written for units still refer to a former name.
-const RENAMED: [&str; 3] = [RELAY_SERVICE, RELAY_LINK_SERVICE, ROUTE_SERVICE];
 
 const HEADER: &str = "# written by fleetd\n";
 
@@ -82,10 +78,6 @@ impl NameUnits {
         self.write_files()?;
         let socket_moves = self.socket_moves();
         own_services::install(&self.all_definitions()).await?;
-        self.release_former_names(systemd).await?;
-        if self.add_aliases(systemd).await? {
-            systemd.reload().await.map_err(io::Error::other)?;
-        }
         // a socket listens at its new addresses only after a stop
         if socket_moves {
             stop(systemd, &[SERVER_SOCKET, table::NAMES.name]).await?;
@@ -115,61 +107,14 @@ impl NameUnits {
     /// # Errors
     /// A file cannot be removed, or systemd refuses a request.
     #[boxed::future]
-    pub async fn uninstall(&self, systemd: &dyn Systemd) -> io::Result<()> {
+    pub async fn uninstall(&self) -> io::Result<()> {
         if !self.files.directory.exists() {
             return Ok(());
         }
-        self.release_former_names(systemd).await?;
-        let aliases = RENAMED.map(|name| self.directory.join(former_name(name)));
-        let aliases = aliases.into_iter().filter(|path| is_alias(path));
-        for path in aliases.chain([self.link_wanted_by_resolved()]) {
-            os::file::remove(path)?;
-        }
+        os::file::remove(self.link_wanted_by_resolved())?;
         let services = Vec::from_iter(self.all_definitions().iter().map(|unit| unit.service));
         own_services::uninstall(&services).await?;
         fs::remove_dir_all(&self.files.directory)
-    }
-
-    /// Removes the unit files that release 1.3.0 has written under the former names. If such a
-    /// service runs, its successor is started before it is stopped. The sockets stay open.
-    async fn release_former_names(&self, systemd: &dyn Systemd) -> io::Result<()> {
-        for name in RENAMED {
-            let former = former_name(name);
-            let path = self.directory.join(&former);
-            let is_former_file = !is_alias(&path)
-                && fs::read_to_string(&path).is_ok_and(|text| text.starts_with(HEADER));
-            if !is_former_file {
-                continue;
-            }
-            fs::remove_file(path)?;
-            systemd.reload().await.map_err(io::Error::other)?;
-            // replace only a service that now runs without a file: any other file is a user's
-            if has_status(systemd, &former, |it| it.is_up() && it.load == "not-found").await? {
-                if self.directory.join(name).exists() {
-                    systemd
-                        .start(&unit(name)?)
-                        .await
-                        .map_err(io::Error::other)?;
-                }
-                stop(systemd, &[&former]).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Gives the renamed services their former names as aliases, where these are free. Returns
-    /// whether systemd must reload its files, because it cannot add a name to a loaded unit.
-    async fn add_aliases(&self, systemd: &dyn Systemd) -> io::Result<bool> {
-        let mut must_reload = false;
-        for name in RENAMED {
-            let former = former_name(name);
-            let path = self.directory.join(&former);
-            if !path.exists() && has_status(systemd, &former, |it| it.load == "not-found").await? {
-                os::file::replace_link(&path, Path::new(name))?;
-                must_reload |= has_status(systemd, &former, |it| it.load == "error").await?;
-            }
-        }
-        Ok(must_reload)
     }
 
     /// Writes the files to which the units refer.
@@ -335,21 +280,6 @@ impl NameUnits {
              MemoryDenyWriteExecute=yes\nSystemCallFilter=@system-service\n"
         )
     }
-}
-
-/// The name that a service had in release 1.3.0: with `-` instead of `:`. Such a name can collide
-/// with a user's unit.
-pub(crate) fn former_name(name: &str) -> String {
-    name.replace(':', "-")
-}
-
-/// Whether a file is the symlink that gives a service its former name. A unit of a user may
-/// replace it.
-pub fn is_alias(path: &Path) -> bool {
-    let renamed = RENAMED
-        .iter()
-        .find(|name| path.ends_with(former_name(name)));
-    renamed.is_some_and(|name| fs::read_link(path).is_ok_and(|target| target == Path::new(name)))
 }
 
 /// The unit file of a socket for UDP and TCP. `FreeBind=` allows an address that the machine gets

@@ -90,13 +90,9 @@ impl GuardFiles {
     }
 
     /// Sets the end of the lease. If the previous end has passed, all resources expire first: the
-    /// guard may not have noticed, as after a suspension of the machine. Nothing expires while a
-    /// timer of a release before 1.5.0 exists, because such a fleetd has renewed the lease with
-    /// that timer instead of the file.
+    /// guard may not have noticed, as after a suspension of the machine.
     pub fn renew_lease(&self, end: Duration, now: Duration) -> io::Result<()> {
-        if let Some(ended) = self.lease_end().filter(|previous| *previous <= now)
-            && self.earlier_timer().is_none()
-        {
+        if let Some(ended) = self.lease_end().filter(|previous| *previous <= now) {
             for resource in self.unconfirmed(now) {
                 self.expire(&resource, ended)?;
             }
@@ -334,7 +330,7 @@ impl GuardFiles {
 }
 
 /// Lists the names in a directory that have a suffix, without it.
-pub(crate) fn names_before(suffix: &str, directory: PathBuf) -> impl Iterator<Item = String> {
+fn names_before(suffix: &str, directory: PathBuf) -> impl Iterator<Item = String> {
     os::file::entries(directory)
         .filter_map(move |entry| Some(entry.file_name().to_str()?.strip_suffix(suffix)?.to_owned()))
 }

@@ -17,9 +17,7 @@
 //! | `freezer` | makes the processes of a unit stand still |
 //! | `writers` | finds the processes that write to a directory |
 //! | `last_resort.sh` | ends the fenced units if the guard cannot run |
-//! | `earlier_release` | the lease of a fleetd before 1.5.0 |
 
-mod earlier_release;
 mod files;
 pub mod freezer;
 mod linux;

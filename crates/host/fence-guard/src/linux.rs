@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
-use nix::time::ClockId;
 use nix::unistd::Pid;
 use os::command;
 use os::program::{Command, NO_LIMIT, Run};
@@ -30,9 +29,6 @@ use unitfile::UnitName;
 use self::pause::Pauses;
 use crate::writers::{is_stopped, send, writers};
 use crate::{GuardFiles, Host, Resource};
-
-/// How long the guard waits for an answer of systemd.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the guard as [`SERVICE`](crate::SERVICE).
 ///
@@ -156,17 +152,6 @@ async fn set_read_only(directory: &Path, is_read_only: bool) -> io::Result<()> {
 impl Host for Linux {
     fn uptime(&self) -> Duration {
         os::time::boot_time()
-    }
-
-    async fn systemd_start(&self) -> Option<Duration> {
-        let mut show = self.systemctl();
-        show.args(["show", "--value", "--property=UserspaceTimestampMonotonic"]);
-        let start = show.run(ANSWER_TIMEOUT).await.ok()?.trim().parse().ok()?;
-        // systemd's clock stands still while the machine is suspended, and the uptime does not
-        let suspended = self
-            .uptime()
-            .saturating_sub(ClockId::CLOCK_MONOTONIC.now().ok()?.into());
-        Some(Duration::from_micros(start) + suspended)
     }
 
     async fn pause(&self, resource: &Resource) {

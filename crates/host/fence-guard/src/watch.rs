@@ -27,15 +27,12 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two looks at a paused or revoked resource.
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The machine on which the guard runs. Only [`stop`](Self::stop), [`lock_out`](Self::lock_out) and
-/// [`systemd_start`](Self::systemd_start) may wait for systemd.
+/// The machine on which the guard runs. Only [`stop`](Self::stop) and [`lock_out`](Self::lock_out) may
+/// wait for systemd.
 #[async_trait]
 pub trait Host: Send + Sync {
     /// See [`systemd::Systemd::uptime`].
     fn uptime(&self) -> Duration;
-
-    /// The uptime at which systemd has started; none if it does not answer soon.
-    async fn systemd_start(&self) -> Option<Duration>;
 
     /// Makes the processes of a resource stand still, and a volume read-only.
     async fn pause(&self, resource: &Resource);
@@ -63,17 +60,9 @@ pub trait Host: Send + Sync {
 #[boxed::future]
 pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
     let (mut tasks, mut in_progress) = (JoinSet::new(), BTreeSet::new());
-    let (mut systemd_start, mut legacy_lease_end) = (None, None);
     loop {
-        // a fleetd before 1.5.0 announces the end of its lease with a timer instead of a file
-        if let Some(timer) = files.earlier_timer() {
-            if systemd_start.is_none() {
-                systemd_start = host.systemd_start().await;
-            }
-            legacy_lease_end = systemd_start.map(|start| start + timer);
-        }
         let now = host.uptime();
-        let lease_end = files.lease_end().max(legacy_lease_end).unwrap_or(now);
+        let lease_end = files.lease_end().unwrap_or(now);
         let mut revoked = files.revoked();
         if lease_end <= now {
             for resource in files.unconfirmed(now) {

@@ -59,16 +59,10 @@ impl Outage {
     /// Continues with the alarm that an earlier process has sent.
     pub(crate) fn load() -> Self {
         let saved = std::fs::read(ClusterHandle::OUTAGE_FILE).unwrap_or_default();
-        let outage = Outage {
+        Outage {
             sent: serde_json::from_slice(&saved).unwrap_or_default(),
             ..Outage::default()
-        };
-        // Delete the file with an empty list that 1.4.0 leaves behind. While the file exists, this
-        // machine tells the others that it has sent the alarm.
-        if outage.sent.is_empty() && !saved.is_empty() {
-            _ = outage.save();
         }
-        outage
     }
 
     fn save(&self) -> std::io::Result<()> {

@@ -39,8 +39,6 @@ pub enum Command {
     GuardLease(PathBuf, PathBuf),
     /// Keep the machine's lease while fleetd restarts. Only systemd runs this command.
     KeepLease,
-    /// Start the lease service for an earlier fleetd. Only systemd runs this command.
-    PrepareUpgrade,
     /// Keep this machine in the cluster's network. Only systemd runs this command.
     RunNetwork,
     /// Run while the routes of the front in this directory are valid. Only systemd runs this command.
@@ -210,7 +208,6 @@ fn subcommand(name: &str, mut arguments: impl Iterator<Item = String>) -> Option
             Command::GuardLease(tokens.into(), drop_ins.into())
         }
         "keep-lease" => Command::KeepLease,
-        "prepare-upgrade" => Command::PrepareUpgrade,
         "run-network" => Command::RunNetwork,
         "stop-services" => Command::StopServices,
         "run-task" => Command::RunTask {

@@ -30,7 +30,7 @@ pub(crate) async fn provide(
     let result = if config.dns {
         units.install(systemd).await
     } else {
-        units.uninstall(systemd).await
+        units.uninstall().await
     };
     if let Err(error) = result {
         let error: &dyn Error = &error;

@@ -17,7 +17,6 @@
 //! | `stall` | notices a fleetd that stands still |
 //! | `port` | answers replicas and other fronts on the cluster's port |
 //! | `replicas` | pauses the writers if no replica gets their writes; ends them when the volume leaves |
-//! | `upgrade` | starts the service for a fleetd 1.5 |
 
 mod absence;
 mod handoff;
@@ -26,14 +25,12 @@ mod renewal;
 mod replicas;
 mod service;
 mod stall;
-mod upgrade;
 
 use std::time::Duration;
 
 pub(crate) use handoff::{Handoff, LeaseService};
 pub use renewal::{Grants, renew, renew_inherited};
 pub use service::serve;
-pub use upgrade::prepare_upgrade;
 
 /// For how long the lease outlasts fleetd.
 pub const MAX_ABSENCE: Duration = Duration::from_secs(120);

@@ -18,6 +18,7 @@ pub mod log;
 pub mod machine;
 mod mesh;
 mod metrics;
+mod migration;
 mod network_changes;
 pub mod notify;
 mod own_services;

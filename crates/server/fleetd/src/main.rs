@@ -57,13 +57,6 @@ fn main() -> ExitCode {
             let serve = |stop| with_watchdog(lease::WATCHDOG, lease::serve(stop));
             return exit_code(run_with_clean_stop(c"fleet-lease", serve));
         }
-        Ok(args::Command::PrepareUpgrade) => {
-            return run_service(c"fleet-upgrade", async {
-                lease::prepare_upgrade()
-                    .await
-                    .map_err(std::io::Error::other)
-            });
-        }
         Ok(args::Command::Containers(arguments)) => {
             return run_service(c"fleet-container", async {
                 agent::container_commands::run(&arguments).await;

@@ -13,7 +13,7 @@ mod restart;
 mod stop;
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +37,7 @@ use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
 use crate::embedded_store::{EmbeddedStore, StoreError, missing_copy};
 use crate::log::LogLevel;
 use crate::machine::MachineFacts;
+use crate::migration::MachineFiles;
 use crate::network_changes::{NetworkChanges, choose_addresses};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
@@ -267,6 +268,12 @@ impl Process {
         let systemd = DbusSystemd::connect(bus)
             .await
             .context("connecting to systemd")?;
+        let files = MachineFiles {
+            number: &self.paths.identity.with_file_name("migration"),
+            directories: &self.paths.directories,
+            root: (!config.systemd_user).then_some(Path::new("/")),
+        };
+        Box::pin(files.migrate(&systemd)).await;
         let names = dns::provide(
             config,
             &self.paths,

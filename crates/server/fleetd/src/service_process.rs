@@ -88,9 +88,6 @@ fn run_with_handler(
 
 /// Has systemd restart the service if it stands still for `limit`.
 ///
-/// The process asks for the watchdog, because `WatchdogSec=` would also apply to the program of an
-/// earlier release after a downgrade.
-///
 /// # Errors
 /// The service fails, or no socket can be created.
 pub async fn with_watchdog(

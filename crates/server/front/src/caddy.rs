@@ -21,8 +21,6 @@ const SITES: &str = "/var/lib/fleet/front-sites.json";
 /// The last configuration that Caddy has accepted.
 const CONFIGURATION: &str = "/run/fleet/front.json";
 const NEXT_CONFIGURATION: &str = "/run/fleet/front-next.json";
-/// With this configuration, release 1.4.0 has started Caddy at each boot.
-const FORMER_CONFIGURATION: &str = "/var/lib/fleet/front.json";
 
 /// The directory of the running Caddy. systemd removes it when the service ends.
 pub(crate) const HOME: &str = "/run/fleet-front";
@@ -132,11 +130,6 @@ impl Program {
     /// Starts Caddy, or gives it a configuration. Caddy ignores one that it has already.
     pub(crate) async fn serve(&self, configuration: &Value, ports: [u16; 2]) -> io::Result<()> {
         own_services::install(&[definition(&self.path)]).await?;
-        // after an upgrade from 1.4.0, keep systemd from starting Caddy at boot by itself
-        if Path::new(FORMER_CONFIGURATION).exists() {
-            systemctl(&["disable", FRONT.name]).await?;
-            os::file::remove(FORMER_CONFIGURATION)?;
-        }
         StateFile::private(NEXT_CONFIGURATION).write(configuration)?;
         let is_reloaded = self.reload_if_possible().await?;
         // "start" does nothing, unless Caddy has ended since the reload
@@ -149,14 +142,7 @@ impl Program {
     /// Gives a running Caddy the next configuration. Returns false if Caddy needs a restart
     /// instead, because it is stopped or was upgraded.
     async fn reload_if_possible(&self) -> io::Result<bool> {
-        if !is_running() {
-            return Ok(false);
-        }
-        let Some((started_stamp, _)) = started() else {
-            // release 1.4.0 has started Caddy without a stamp, so a failure may mean an upgrade
-            return Ok(self.reload().await.is_ok());
-        };
-        if started_stamp != self.stamp {
+        if !is_running() || started().is_none_or(|(stamp, _)| stamp != self.stamp) {
             return Ok(false);
         }
         self.reload().await?;
@@ -225,14 +211,9 @@ pub async fn uninstall() {
 }
 
 pub(crate) fn delete_keys() -> io::Result<()> {
-    [
-        SITES,
-        CONFIGURATION,
-        NEXT_CONFIGURATION,
-        FORMER_CONFIGURATION,
-    ]
-    .into_iter()
-    .try_for_each(os::file::remove)
+    [SITES, CONFIGURATION, NEXT_CONFIGURATION]
+        .into_iter()
+        .try_for_each(os::file::remove)
 }
 
 pub(crate) fn saved_sites() -> Option<Sites> {
@@ -256,9 +237,7 @@ fn complaint(log: &str) -> String {
     error.or(log.lines().last()).unwrap_or_default().to_owned()
 }
 
-/// Returns the unit file of the front, if `serve` has started it since the boot. A front that 1.4.0
-/// has started keeps its old file for now, because the new file binds it to the guard: the service
-/// that stops Caddy when its routes expire.
+/// Returns the unit file of the front, if `serve` has started it since the boot.
 pub fn definitions() -> Vec<Definition> {
     let program = started().and(Program::find().ok());
     Vec::from_iter(program.map(|program| definition(&program.path)))

@@ -31,7 +31,7 @@ pub(crate) enum Source {
         /// Watches the sites and the seal, or only the seal if the machine runs no front.
         sites: TableWatch,
     },
-    /// The leader hangs or is missing, or a machine has an earlier release. `table` watches only
+    /// The leader hangs or is missing. `table` watches only
     /// the seal, to notice when the table is current again.
     Fallback { derived: Derived, table: TableWatch },
 }

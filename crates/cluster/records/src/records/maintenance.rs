@@ -19,7 +19,7 @@ impl Record for Reboot {
     }
 }
 
-/// Written and deleted by the leader. Leaders of earlier releases ignore it.
+/// Written and deleted by the leader.
 impl Record for Displaced {
     const PREFIX: &'static str = "displaced/";
     type Id = MachineId;

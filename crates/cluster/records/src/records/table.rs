@@ -110,7 +110,7 @@ table! {
         change: |(), record| RecordChange::Leader(record.map(|record| record.machine)),
         last_known: |(), cluster| cluster.leader.clone().map(|machine| Leader { machine });
 
-    /// Written and deleted by the leader. Leaders of earlier releases ignore it.
+    /// Written and deleted by the leader.
     "losses/" + MachineId => Losses,
         change: RecordChange::Losses;
 

@@ -46,10 +46,6 @@ impl Host for GuardHost {
             .map_or(Duration::MAX, |manager| lock(&manager).uptime())
     }
 
-    async fn systemd_start(&self) -> Option<Duration> {
-        Some(Duration::ZERO)
-    }
-
     /// Nothing is paused, because only the units of a volume can be.
     async fn pause(&self, _: &Resource) {}
 

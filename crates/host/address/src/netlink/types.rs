@@ -15,8 +15,6 @@ pub(crate) struct InterfaceAddress {
     pub(crate) is_permanent: bool,
     /// In IPv4, an address after the first one of its network; in IPv6, a temporary one.
     pub(crate) is_secondary: bool,
-    /// Whether the kernel keeps the route of the network with this address.
-    pub(crate) has_prefix_route: bool,
 }
 
 impl InterfaceAddress {
@@ -44,8 +42,4 @@ pub(crate) enum Change {
     /// Adds the address, or renews its lifetime.
     Put(Placement),
     Delete(InterfaceAddress),
-    /// Lets the secondary addresses of an interface outlive their primary one.
-    PromoteSecondaries(u32),
-    /// Gives the route of a network the lifetime of the machine's own address again.
-    Restore(InterfaceAddress),
 }

@@ -6,9 +6,8 @@
 //! reboot removes all marks.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use agent_plan::Phase;
 use model::Ending;
@@ -19,9 +18,6 @@ use super::{FileError, UnitFiles, create_directory, remove_file};
 
 /// The content of the mark once fleetd is about to stop the unit.
 const STOPPING: &str = "stopping\n";
-
-/// How long after its request a release before 1.6.0 may have marked a start.
-const EARLIER_MARK_DELAY: Duration = Duration::from_secs(10);
 
 impl UnitFiles {
     /// Marks a unit as started.
@@ -43,7 +39,7 @@ impl UnitFiles {
     /// Returns the time of a unit's mark. Runs that have ended before it say nothing about the unit.
     pub(crate) fn marked_at(&self, name: &UnitName) -> SystemTime {
         let mark = fs::metadata(self.launch_mark(name));
-        let time = mark.ok().as_ref().and_then(time_of);
+        let time = mark.and_then(|mark| mark.modified()).ok();
         // a time in the future shows that the clock was set back
         time.filter(|time| *time <= SystemTime::now())
             .unwrap_or(UNIX_EPOCH)
@@ -123,8 +119,7 @@ impl UnitFiles {
     }
 
     /// Creates the directories for the marks of start requests and orders. Once they exist, a
-    /// missing mark means that the unit has had no request. Before, it means nothing, because
-    /// earlier releases write no such marks.
+    /// missing mark means that the unit has had no request.
     pub(crate) fn begin_marking_requests(&self) -> Result<(), FileError> {
         create_directory(&self.start_requests(), 0o755)?;
         create_directory(&self.orders(), 0o755)
@@ -167,19 +162,6 @@ impl UnitFiles {
 
     fn launch_mark(&self, name: &UnitName) -> PathBuf {
         self.directories.marks.join(name.as_str())
-    }
-}
-
-/// Returns the time for which a mark stands. Releases before 1.6.0 marked a start when systemd had
-/// answered, and a skipped unit had ended by then. They did not set the time of the empty file, so
-/// its times of modification and of change are equal.
-fn time_of(mark: &fs::Metadata) -> Option<SystemTime> {
-    let modified = mark.modified().ok()?;
-    let was_time_set = (mark.mtime(), mark.mtime_nsec()) != (mark.ctime(), mark.ctime_nsec());
-    if was_time_set || mark.len() > 0 {
-        Some(modified)
-    } else {
-        modified.checked_sub(EARLIER_MARK_DELAY)
     }
 }
 

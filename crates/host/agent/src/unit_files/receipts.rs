@@ -67,7 +67,7 @@ impl UnitFiles {
         if self.copies().exists() {
             candidates = names_in(&self.copies())?;
         }
-        // also look at the marks, because an earlier version of fleetd made no copies
+        // also look at the marks, in case the copies were lost too
         candidates.extend(names_in(&self.directories.marks)?);
         for name in candidates.difference(&known) {
             match self.lost_receipt(name) {

@@ -103,17 +103,6 @@ fn dangling_link_counts_as_an_unmanaged_file() {
 }
 
 #[test]
-fn only_the_mark_of_an_earlier_release_covers_a_run_that_ended_before_it() {
-    let TestFiles { files, _directory } = test_files();
-    let job = unit("job.service");
-    let ended = std::time::SystemTime::now() - std::time::Duration::from_millis(100);
-    fs::write(files.directories.marks.join(job.as_str()), "").unwrap();
-    assert!(files.marked_at(&job) < ended);
-    files.mark_launched(&job).unwrap();
-    assert!(files.marked_at(&job) > ended);
-}
-
-#[test]
 fn edited_file_is_kept_while_its_unit_is_launched() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
@@ -200,19 +189,43 @@ fn fenced_unit_is_never_without_its_drop_in() {
     );
     assert!(!drop_in.exists());
 
-    // an earlier version of fleetd wrote it at the first start
+    // 1.0.0 writes it at the first start
     files.write_version(&version(&db, &fenced)).unwrap();
     fs::remove_file(&drop_in).unwrap();
-    assert!(files.adopt().unwrap() && drop_in.exists());
-    assert!(!files.adopt().unwrap() && drop_in.exists());
+    assert!(files.migrate().unwrap() && drop_in.exists());
+    assert!(!files.migrate().unwrap() && drop_in.exists());
     files.remove(&db).unwrap();
     assert!(!drop_in.parent().unwrap().exists());
 
     // 1.0.0 leaves it behind when it removes the unit
     fs::create_dir(drop_in.parent().unwrap()).unwrap();
     fs::write(&drop_in, "").unwrap();
-    assert!(files.adopt().unwrap());
+    assert!(files.migrate().unwrap());
     assert!(!drop_in.parent().unwrap().exists());
+}
+
+#[test]
+fn the_migration_updates_the_drop_in_for_the_names_and_frees_the_aliases() {
+    let TestFiles { files, _directory } = test_files();
+    let (web, command) = (unit("web.service"), "/usr/bin/docker run --name web nginx");
+    files
+        .write_version(&version(&web, &service(command)))
+        .unwrap();
+    assert!(!files.migrate().unwrap());
+
+    let drop_in = drop_in::DropIn::Lasting("zz-fleet-names.conf");
+    let earlier = format!(
+        "[Unit]\nWants=fleet-names-link.service\n[Service]\nExecStart=\nExecStart={command}\n"
+    );
+    files.write_drop_in(&web, drop_in, &earlier).unwrap();
+    let runtime_units = &files.directories.runtime_units;
+    let alias = runtime_units.join("fleet-names-link.service");
+    std::os::unix::fs::symlink("fleet:names-link.service", &alias).unwrap();
+    assert!(files.migrate().unwrap() && !alias.is_symlink());
+    let text = fs::read_to_string(files.drop_in_path(&web, drop_in)).unwrap();
+    assert!(text.contains("Wants=fleet:names-link.service\n"), "{text}");
+    assert!(text.contains(model::container::MARK), "{text}");
+    assert!(!files.migrate().unwrap());
 }
 
 /// `/var/lib/fleet` was deleted, or its disk was replaced.

@@ -59,9 +59,6 @@ pub(super) struct Pool {
 
 /// Fails if the machine cannot mount an image with btrfs.
 pub(super) fn probe() -> Result<()> {
-    // restrict the directory that 1.3.0 has left open; a failure is reported when the next image is
-    // created
-    let _ = close_directory();
     ensure!(Path::new("/dev/loop-control").exists(), "no loop devices");
     if !fs::read_to_string("/proc/filesystems")?.contains("btrfs") {
         run!("modprobe", "--dry-run", "btrfs")?;

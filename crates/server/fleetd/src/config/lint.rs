@@ -1,6 +1,6 @@
 //! Finds settings that fleetd accepts, but that their author cannot have meant.
 //!
-//! Earlier releases start with these settings, so they keep their effect and get a warning.
+//! Existing files may have these settings, so they keep their effect and get a warning.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

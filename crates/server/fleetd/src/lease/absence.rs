@@ -81,7 +81,7 @@ async fn extend_without_store(grants: &Grants) -> Infallible {
 }
 
 /// Tells the cluster that fleetd is down, unless fleetd is back within `QUICK_RESTART`. Returns
-/// when a fleetd has registered, which is the only sign that a fleetd of an earlier release gives.
+/// when a fleetd has registered.
 async fn report_absence(registry: &Registry, mut lease: InheritedLease) {
     if timeout(QUICK_RESTART, lease.superseded()).await.is_ok() {
         return;

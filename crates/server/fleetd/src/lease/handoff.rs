@@ -102,14 +102,7 @@ pub(crate) struct Handoff {
     /// The directory of the front's routes.
     pub(crate) names: Option<PathBuf>,
     pub(crate) own_addresses: BTreeSet<IpAddr>,
-    /// Whether the fence guard is that of 1.5, which cannot pause the writers of a volume.
-    #[serde(default)]
-    pub(crate) has_earlier_guard: bool,
-    /// Whether fleetd touches the file. Releases before 1.7.0 do not.
-    #[serde(default)]
-    pub(crate) has_heartbeat: bool,
     /// Whether the machine has no certificate. An identity that is lost later does not set this.
-    #[serde(default)]
     pub(crate) lacks_identity: bool,
 }
 
@@ -140,8 +133,6 @@ impl Handoff {
                 .as_ref()
                 .map(|names| names.path().to_owned()),
             own_addresses: machine.own_addresses.clone(),
-            has_earlier_guard: false,
-            has_heartbeat: true,
             lacks_identity: !paths.identity.exists(),
         }
     }

@@ -31,10 +31,6 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// How long the port stays free after fleetd has ended, for a successor that starts at once.
 const FREE_TIME: Duration = Duration::from_millis(300);
 
-/// The same after a start that has failed. It is longer than `RestartSec=`, because an earlier release
-/// does not wait for the port.
-const FREE_TIME_AFTER_FAILURE: Duration = Duration::from_secs(2);
-
 /// How long after the end of fleetd a machine without replicated volumes opens the port for its
 /// front. The routes of other fronts stay valid for longer than this.
 const FRONT_DELAY: Duration = Duration::from_secs(4);
@@ -50,7 +46,7 @@ pub(super) struct Services {
 }
 
 /// Listens on the port whenever it is needed and no fleetd runs. Returns when a fleetd has run for
-/// minutes without replacing this service, as a fleetd of an earlier release does.
+/// minutes without replacing this service, as a fleetd does that cannot join.
 pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
     let ended_at = Instant::now();
     let is_needed = || {
@@ -61,7 +57,6 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
     let mut known_pid = fleetd_process(&handoff.lock);
     let mut started_at = ended_at;
     let mut free_since = ended_at;
-    let mut free_time = FREE_TIME;
     let mut member: Option<ThisMember> = None;
     loop {
         let (pid, now) = (fleetd_process(&handoff.lock), Instant::now());
@@ -69,8 +64,6 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
         if has_started {
             known_pid.clone_from(&pid);
             started_at = now;
-            // this matters only if the new fleetd ends, which means that its start has failed
-            free_time = FREE_TIME_AFTER_FAILURE;
         }
         let fleetd_needs_port = has_started || Path::new("/proc").join(&pid).exists();
         if fleetd_needs_port {
@@ -80,9 +73,9 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
             // dropping the member closes the port
             member = None;
             free_since = now;
-        } else if member.is_none() && free_since.elapsed() >= free_time && is_needed() {
+        } else if member.is_none() && free_since.elapsed() >= FREE_TIME && is_needed() {
             member = open(handoff, services);
-            // if that has failed, wait for `free_time` before the next attempt
+            // if that has failed, wait for `FREE_TIME` before the next attempt
             free_since = now;
         }
         sleep(INTERVAL).await;

@@ -52,9 +52,7 @@ pub(super) async fn watch(
         .has_replicas
         .store(!volumes.is_empty(), Ordering::Relaxed);
     let mut sent_at = BTreeMap::from_iter(volumes.iter().map(|name| (name, watching_since)));
-    // the fence guard of 1.5 cannot pause writers
-    let can_pause = !handoff.has_earlier_guard;
-    while !sent_at.is_empty() && can_pause {
+    while !sent_at.is_empty() {
         for (name, time) in &mut sent_at {
             if services.sender.is_sending(name) {
                 *time = Instant::now();

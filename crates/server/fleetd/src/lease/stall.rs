@@ -37,9 +37,6 @@ pub(super) async fn cover(
     services: &Services,
     stop: &CancellationToken,
 ) {
-    if !handoff.has_heartbeat {
-        return stop.cancelled().await;
-    }
     while let Some(last) = stop.run_until_cancelled(next_stall(file)).await {
         tracing::warn!("fleetd stands still: keeping the machine's lease");
         let keep = async {

@@ -114,8 +114,7 @@ async fn keep_service_running(
 
 impl Process {
     /// Renews the lease and the routes of the previous fleetd until the result is dropped. The rest of
-    /// the start waits for systemd, which may take long. A fleetd before 1.5.0 has left no service
-    /// that does this.
+    /// the start waits for systemd, which may take long.
     pub(super) fn begin_early_renewal(
         &self,
         registry: &Registry,

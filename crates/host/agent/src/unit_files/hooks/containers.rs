@@ -1,14 +1,11 @@
 //! The drop-in of a service that calls Docker or podman. It marks the service's
 //! [containers](model::container), and has systemd [end them](crate::container_commands).
 
-use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use agent_plan::Version;
 use model::Kind;
-use model::container::{Container, OWNERS_DIRECTORY};
-use os::program::Run;
+use model::container::OWNERS_DIRECTORY;
 use quadlet::{
     EngineCommand, Ownership, commands_after_stop, engine_commands, marked_commands,
     truncates_output,
@@ -29,9 +26,6 @@ use crate::unit_files::{
 /// It comes first, so that an administrator's drop-in can still replace the commands.
 const DROP_IN: DropIn = DropIn::Lasting("00-fleet-containers.conf");
 
-/// Where 1.6.0 has a link `ENGINE:NAME` for each container, with the name of its unit as the target.
-const EARLIER_DIRECTORY: &str = "container-units";
-
 pub(super) struct ContainersHook;
 
 impl Hook for ContainersHook {
@@ -40,21 +34,8 @@ impl Hook for ContainersHook {
     }
 
     fn adopt(&self, files: &UnitFiles, versions: &[&Version]) -> Result<bool, FileError> {
-        let engines = ContainerUnits::of(|_| false);
-        for version in versions.iter().filter(|it| files.lacks_marks(it)) {
-            files.adopt_unmarked(&version.spec.names.record, &engines)?;
-        }
-        let earlier = files.runtime_directory().join(EARLIER_DIRECTORY);
-        os::file::remove_all(&earlier).or_file_error("remove", &earlier)?;
-        // systemd skips the remaining commands of a start if the present one changes
         let mut is_changed = false;
-        for version in versions
-            .iter()
-            .filter(|it| !files.lacks_marks(it) || !is_starting(it))
-        {
-            if files.lacks_marks(version) {
-                files.mark_commands_with_names(version)?;
-            }
+        for version in versions {
             is_changed |= files.write_containers(version)?;
         }
         Ok(is_changed)
@@ -66,29 +47,6 @@ impl Hook for ContainersHook {
 }
 
 impl UnitFiles {
-    /// Whether a unit lacks the drop-in, because it was starting when the agent adopted it.
-    pub(crate) fn has_late_units(&self) -> bool {
-        let owners = os::file::entries(self.runtime_directory().join(OWNERS_DIRECTORY));
-        let mut units = owners.filter_map(|it| UnitName::parse(it.file_name().to_str()?).ok());
-        units.any(|unit| !self.drop_in_path(&unit, DROP_IN).exists())
-    }
-
-    /// Writes those drop-ins, if their units have started. Returns whether systemd must reload.
-    pub(crate) fn mark_late_units(&self) -> Result<bool, FileError> {
-        let _lock = self.unit_file_lock.lock();
-        let found = self.scan()?;
-        let versions = found.values().filter_map(|it| it.file.version());
-        ContainersHook.adopt(self, &Vec::from_iter(versions.map(|it| &**it)))
-    }
-
-    /// Whether a unit runs containers, and an earlier release has written it.
-    fn lacks_marks(&self, version: &Version) -> bool {
-        !self
-            .drop_in_path(&version.spec.names.record, DROP_IN)
-            .exists()
-            && runs_containers(version)
-    }
-
     fn write_containers(&self, version: &Version) -> Result<bool, FileError> {
         let unit = &version.spec.names.record;
         let truncates = || {
@@ -126,32 +84,8 @@ impl UnitFiles {
         self.directories.runtime_units.join(name)
     }
 
-    /// Gives a running unit the containers that an earlier release has known by their names. A file with the
-    /// ID of the run says that it may have others.
-    fn adopt_unmarked(&self, unit: &UnitName, engines: &ContainerUnits) -> Result<(), FileError> {
-        let is_new = !self.owned_containers(unit).exists();
-        let Some(run) = engines.invocation(unit.as_str()).filter(|_| is_new) else {
-            return Ok(());
-        };
-        let links = os::file::entries(self.runtime_directory().join(EARLIER_DIRECTORY));
-        let own =
-            links.filter(|link| fs::read_link(link.path()).is_ok_and(|it| it == *unit.as_str()));
-        let found =
-            own.filter_map(|link| engines.resolve(&Container::parse(link.file_name().to_str()?)?));
-        let mut names = Vec::from_iter(found.map(|container| container.name().to_owned()));
-        if names.is_empty() {
-            names.push(run);
-        }
-        let directory = self.owned_containers(unit);
-        create_directory(&directory, 0o755)?;
-        let write = |name: &String| fs::write(directory.join(name), "");
-        names
-            .iter()
-            .try_for_each(write)
-            .or_file_error("write to", &directory)
-    }
-
     /// Whether nothing of a unit runs. False if the unit may have a container without a mark.
+    /// Release 1.7.0 notes that with a file named after the run, for a unit that it has found running.
     pub(crate) fn has_lost_its_containers(&self, unit: &UnitName) -> bool {
         let run = ContainerUnits::of(|_| false).invocation(unit.as_str());
         let is_unmarked = || {
@@ -167,20 +101,6 @@ impl UnitFiles {
             .join(OWNERS_DIRECTORY)
             .join(unit.as_str())
     }
-}
-
-fn is_starting(version: &Version) -> bool {
-    let mut show = os::command!(
-        "systemctl",
-        "show",
-        "--value",
-        "--property=ActiveState",
-        "--"
-    );
-    let state = show
-        .arg(version.spec.names.systemd.as_str())
-        .run_blocking(Duration::from_secs(10));
-    state.is_ok_and(|state| state.trim() == "activating")
 }
 
 /// Whether the machine can tell a container of the unit.

@@ -38,30 +38,7 @@ impl Hook for FenceHook {
         Ok(false)
     }
 
-    fn adopt(&self, files: &UnitFiles, versions: &[&Version]) -> Result<bool, FileError> {
-        // Add missing drop-ins and remove stale ones. Release 1.0.0 leaves both cases behind: it
-        // fences a unit only at its first start, and does not remove the drop-ins of later
-        // releases.
-        let (mut is_changed, mut fenced) = (false, Vec::new());
-        for Version { file, spec, .. } in versions {
-            if spec.requirements.fence {
-                is_changed |= files.write_fence(&spec.names.record, file)?;
-                fenced.push(&spec.names.record);
-            }
-        }
-        for unit in files.units_with_fence_drop_in()? {
-            // keep the drop-in of a claimed unit, whatever has become of its unit file
-            if !fenced.contains(&&unit) && !files.has_token(&unit) {
-                self.remove(files, &unit)?;
-                is_changed = true;
-            }
-        }
-        Ok(is_changed)
-    }
-
     fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
-        // an earlier version of fleetd had its drop-ins beside the token
-        files.remove_drop_in(unit, DropIn::Runtime(DROP_IN_NAME))?;
         files.remove_token(unit)?;
         remove_empty_directory(&files.drop_in_path(unit, TOKEN).with_file_name(""))?;
         files.remove_drop_in(unit, DROP_IN).map(drop)
@@ -72,6 +49,27 @@ impl UnitFiles {
     /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
     fn write_fence(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
         self.write_drop_in(name, DROP_IN, &self.drop_in(name, file))
+    }
+
+    /// Adds missing drop-ins, updates the others, and removes stale ones. Release 1.0.0 fences a unit
+    /// only at its first start, and does not remove the drop-ins of later releases. Returns whether
+    /// systemd must reload its files.
+    pub(crate) fn migrate_fences(&self, versions: &[&Version]) -> Result<bool, FileError> {
+        let (mut is_changed, mut fenced) = (false, Vec::new());
+        for Version { file, spec, .. } in versions {
+            if spec.requirements.fence {
+                is_changed |= self.write_fence(&spec.names.record, file)?;
+                fenced.push(&spec.names.record);
+            }
+        }
+        for unit in self.units_with_fence_drop_in()? {
+            // keep the drop-in of a claimed unit, whatever has become of its unit file
+            if !fenced.contains(&&unit) && !self.has_token(&unit) {
+                FenceHook.remove(self, &unit)?;
+                is_changed = true;
+            }
+        }
+        Ok(is_changed)
     }
 
     fn units_with_fence_drop_in(&self) -> Result<Vec<UnitName>, FileError> {

@@ -29,7 +29,7 @@ use super::shipped_files::shares_mounts;
 use super::{Contents, Hook};
 use crate::unit_files::drop_in::DropIn;
 use crate::unit_files::error::OrFileError as _;
-use crate::unit_files::{Credentials, FileError, UnitFiles, escape_specifiers, remove_file};
+use crate::unit_files::{Credentials, FileError, UnitFiles, escape_specifiers};
 
 const DROP_IN_NAME: &str = "zz-fleet-names.conf";
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
@@ -62,17 +62,6 @@ impl Hook for NamesHook {
 }
 
 impl UnitFiles {
-    /// Frees `name` for a unit if one of fleetd's DNS services has it as an alias, which is its
-    /// name from release 1.3.0. Returns whether there was such an alias.
-    pub(crate) fn release_alias(&self, name: &UnitName) -> Result<bool, FileError> {
-        let path = self.directories.runtime_units.join(name.as_str());
-        let is_alias = dns::is_alias(&path);
-        if is_alias {
-            remove_file(&path)?;
-        }
-        Ok(is_alias)
-    }
-
     /// Gives a unit the names if it uses them. Returns whether its drop-in has changed.
     ///
     /// The drop-in has three parts: dependencies on the DNS services, exceptions from the unit's
@@ -169,18 +158,27 @@ impl UnitFiles {
         (wants_names && !self.has_other_command(&version.spec.names.record)).then_some(commands)
     }
 
-    /// Marks the containers of the commands that an earlier release has written into the drop-in.
-    pub(super) fn mark_commands_with_names(&self, version: &Version) -> Result<(), FileError> {
+    /// Updates the drop-in of an earlier release. That of 1.3.0 has another name for the link to the
+    /// relay, and those before 1.7.0 do not mark the containers of their commands. Returns whether it
+    /// has changed.
+    pub(crate) fn migrate_names(&self, version: &Version) -> Result<bool, FileError> {
         let name = &version.spec.names.record;
-        let text = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)).unwrap_or_default();
-        let mut commands = text.split("\nExecStart=");
-        let head = commands.next().unwrap_or_default();
-        if head == text || text.contains(model::container::MARK) {
-            return Ok(());
+        let Ok(text) = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)) else {
+            return Ok(false);
+        };
+        let mut parts = text.split("\nExecStart=");
+        let head = parts.next().unwrap_or_default();
+        let mut migrated = head.replace("fleet-names-link.service", RELAY_LINK_SERVICE);
+        let is_marked = text.contains(model::container::MARK);
+        for line in parts {
+            migrated += "\nExecStart=";
+            if is_marked {
+                migrated += line;
+            } else {
+                migrated += &marked_line(name, &version.file, line);
+            }
         }
-        let mark = |line| format!("\nExecStart={}", marked_line(name, &version.file, line));
-        let marked = head.to_owned() + &String::from_iter(commands.map(mark));
-        self.write_drop_in(name, DROP_IN, &marked).map(drop)
+        self.write_drop_in(name, DROP_IN, &migrated)
     }
 
     /// Whether the machine's administrator has replaced the command of a unit.

@@ -13,7 +13,7 @@ storage:
   files:
     - path: /etc/extensions/flotilla.raw
       contents:
-        source: https://files.example.com/flotilla-1.7.0-x86_64.raw
+        source: https://files.example.com/flotilla-2.0.0-x86_64.raw
     - path: /etc/fleet/join.sh
       mode: 0600
       contents:

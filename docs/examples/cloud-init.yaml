@@ -5,7 +5,7 @@ package_update: true
 packages: [ca-certificates, curl]
 runcmd:
   - set -e
-  - curl --fail --location --retry 5 --output /root/flotilla.deb https://files.example.com/flotilla_1.7.0_amd64.deb
+  - curl --fail --location --retry 5 --output /root/flotilla.deb https://files.example.com/flotilla_2.0.0_amd64.deb
   - export DEBIAN_FRONTEND=noninteractive
   - apt-get install --yes --install-recommends -o DPkg::Lock::Timeout=600 /root/flotilla.deb
   - |

@@ -11,7 +11,7 @@
   tasks:
     - name: Copy the package
       ansible.builtin.copy:
-        src: flotilla_1.7.0_amd64.deb
+        src: flotilla_2.0.0_amd64.deb
         dest: /root/flotilla.deb
     - name: Update the lists of packages
       ansible.builtin.apt:

@@ -134,15 +134,13 @@ impl Converter<'_> {
             *directory == ".next/static" && self.project.has(directory)
                 || self.project.list(directory).iter().any(has_fingerprint)
         };
-        if !self.options.earlier.is_from_1_6 {
-            let found = Vec::from_iter(
-                USUAL_ASSETS
-                    .into_iter()
-                    .filter(has_assets)
-                    .map(str::to_owned),
-            );
-            self.options.assets.extend(found);
-        }
+        let found = Vec::from_iter(
+            USUAL_ASSETS
+                .into_iter()
+                .filter(has_assets)
+                .map(str::to_owned),
+        );
+        self.options.assets.extend(found);
         self.options
             .assets
             .retain(|directory| check_path(directory).is_ok());

@@ -126,9 +126,6 @@ pub enum Dockerfile {
 pub struct Earlier {
     /// The present texts of the units, by the names of their files.
     pub units: BTreeMap<String, String>,
-    /// Whether release 1.6.0 has made the first one. Its processes then keep their number, their
-    /// commands and their variables.
-    pub is_from_1_6: bool,
     /// Whether one has written the project's Dockerfile.
     pub has_written_dockerfile: bool,
 }

@@ -60,7 +60,7 @@ impl Converter<'_> {
     }
 
     pub(crate) fn separate_migrations(&mut self) {
-        if self.has_database_server() && !self.options.earlier.is_from_1_6 {
+        if self.has_database_server() {
             let names = self.processes.keys().filter(|name| *name != RELEASE);
             Vec::from_iter(names.cloned())
                 .iter()
@@ -74,7 +74,7 @@ impl Converter<'_> {
             .processes
             .get_mut(WEB)
             .filter(|it| it.instances.unwrap_or(1) == 1);
-        match web.filter(|_| !self.options.earlier.is_from_1_6) {
+        match web {
             Some(web) => {
                 web.instances = Some(1);
                 self.note(place, format!("web migrates when it starts, so it gets one instance; before you add more, {remedy}"));

@@ -92,7 +92,7 @@ impl Converter<'_> {
             self.note(entrypoint.place, "ENTRYPOINT gets a command with variables as \"/bin/sh -c COMMAND\"; let it run \"$@\", or read the variables itself");
         }
         let drops_arguments = entrypoint.is_script || passes_on == Some(false);
-        if drops_arguments && !self.options.earlier.is_from_1_6 {
+        if drops_arguments {
             self.processes
                 .values_mut()
                 .for_each(|it| it.skips_entrypoint = it.command.is_some());
@@ -100,7 +100,7 @@ impl Converter<'_> {
                 entrypoint.place,
                 "ENTRYPOINT ignores its arguments, so the Procfile's commands run without it",
             );
-        } else if drops_arguments || passes_on.is_none() {
+        } else if passes_on.is_none() {
             self.note(entrypoint.place, "the Procfile's commands are the arguments of ENTRYPOINT; if it does not run them, add PodmanArgs=--entrypoint= to the units");
         }
     }

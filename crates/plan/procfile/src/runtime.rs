@@ -121,9 +121,7 @@ impl Converter<'_> {
                 self.on_machine(process.command.as_deref().unwrap_or_default(), listens)
             }
         };
-        if !self.options.earlier.is_from_1_6 || self.result.has_written_dockerfile {
-            lines.insert(lines.len() - 1, format!("Environment=DYNO={dyno}"));
-        }
+        lines.insert(lines.len() - 1, format!("Environment=DYNO={dyno}"));
         lines
     }
 

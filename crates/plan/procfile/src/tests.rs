@@ -87,7 +87,6 @@ impl Scenario {
                 units: value("again")
                     .map(|_| self.written.clone())
                     .unwrap_or_default(),
-                is_from_1_6: value("again") == Some("=1.6"),
                 has_written_dockerfile: false,
             },
             postgres: value("postgres").map(|kind| {

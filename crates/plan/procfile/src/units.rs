@@ -92,7 +92,7 @@ impl Converter<'_> {
         };
         let mut lines = self.execution(process, &dyno, kind == Kind::Web);
         lines.push(match kind {
-            Kind::Worker if !process.keeps_running(name) && !self.options.earlier.is_from_1_6 => {
+            Kind::Worker if !process.keeps_running(name) => {
                 format!(
                     "# If the command succeeds, it is not repeated.\n{}",
                     RESTARTS.replace("always", "on-failure")

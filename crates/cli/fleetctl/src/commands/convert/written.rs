@@ -24,7 +24,7 @@ pub(super) struct Written {
     #[serde(skip)]
     directory: PathBuf,
     options: Vec<String>,
-    /// False if release 1.6.0 has made the first conversion.
+    /// False in a stored record whose units have the form of release 1.6.0.
     #[serde(default)]
     follows_heroku: bool,
     #[serde(default)]
@@ -51,6 +51,16 @@ pub(crate) fn warn_if_outdated(directory: &Path) {
         }
     }
 }
+
+/// What a conversion changes in a directory whose units have the form of release 1.6.0.
+const CHANGES_SINCE_1_6: &str = "\
+The units have the form of fleetctl 1.6.0. These rules now apply to them:
+  each process gets the variable DYNO
+  a migration moves to the job release, or limits web to one instance
+  a worker that looks like a task is not repeated after a success
+  commands run without an ENTRYPOINT that ignores its arguments
+  assets of the previous version stay available during an update
+Check the changes with \"fleetctl apply --dry-run\".";
 
 fn digest_of(source: &Path) -> Option<Digest> {
     local_file::read_found(source, MAX_SOURCE_BYTES)
@@ -93,7 +103,6 @@ impl Written {
             units: units
                 .filter_map(|(name, _)| Some((name.clone(), read(name)?)))
                 .collect(),
-            is_from_1_6: !self.follows_heroku,
             has_written_dockerfile: self.has_written_dockerfile,
         }
     }
@@ -120,6 +129,9 @@ impl Written {
     /// stays outdated, because its edits cannot be carried over.
     pub(super) fn update(&mut self, project: &Path, conversion: &Conversion) -> Result<bool> {
         let (files, mut is_current) = (&conversion.files, true);
+        if !std::mem::replace(&mut self.follows_heroku, true) {
+            output::eprint(CHANGES_SINCE_1_6);
+        }
         self.has_written_dockerfile |= conversion.has_written_dockerfile;
         self.replace_services(files)?;
         let env = ProjectEnv::new(&self.directory, project);

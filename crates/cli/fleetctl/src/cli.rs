@@ -5,7 +5,7 @@ mod groups;
 mod legacy_syntax;
 mod overview;
 #[cfg(test)]
-mod releases;
+mod previous_release;
 pub(crate) mod usage_error;
 
 use std::ffi::OsString;

@@ -125,7 +125,6 @@ pub(crate) enum Command {
     #[command(subcommand, arg_required_else_help = false)]
     Fence(fence::Options),
     Import(import::Options),
-    #[command(alias = "ex")]
     Export(export::Options),
     Cluster(cluster::Options),
     /// Print the version

@@ -45,8 +45,8 @@ impl KnownMembers {
 
     /// The addresses to try, as `host:port`, with those that are `written` in the user file.
     ///
-    /// Releases before 1.7.0 kept one file for each CA. Its addresses may be those of another
-    /// cluster, so they come last, and count only until this file exists.
+    /// A stored file from before 1.7.0 is named after the CA alone. Its addresses may be those of
+    /// another cluster, so they come last, and count only until this file exists.
     pub(crate) fn with(&self, written: &[String]) -> Vec<String> {
         match read(&self.0) {
             known if known.is_empty() => [written, &read(&self.0.with_extension(""))].concat(),

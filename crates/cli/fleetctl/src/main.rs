@@ -8,7 +8,6 @@ mod commands;
 mod connect;
 mod deployment;
 mod domains;
-mod earlier_release;
 mod front;
 mod handover;
 mod hosts;

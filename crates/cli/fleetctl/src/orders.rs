@@ -2,6 +2,8 @@
 //!
 //! An order is a request to restart, reload or stop a unit, which its machine carries out once.
 
+mod fleet_1_0;
+
 use std::collections::HashSet;
 
 use anyhow::Context;
@@ -12,7 +14,6 @@ use terminal::output;
 
 use crate::activated::is_activated;
 use crate::args::Blocking;
-use crate::earlier_release;
 use crate::wait::{Goal, Wait};
 
 /// Has the cluster restart, reload or stop units, and waits for them. Returns the names of the units
@@ -36,7 +37,7 @@ pub(crate) async fn give_order(
     let names = statuses.iter().map(|status| status.name.clone()).collect();
     let response = match client.order(verb, names).await {
         Err(error) if error.is_unsupported() && verb != Verb::Reload => {
-            return earlier_release::orders::carry_out(client, verb, &statuses, blocking).await;
+            return fleet_1_0::carry_out(client, verb, &statuses, blocking).await;
         }
         response => response.with_context(context)?,
     };

@@ -41,8 +41,8 @@ pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
     }
 }
 
-/// Requests the overrides of these units, or of all if there are none. Errors are ignored: an
-/// earlier fleetd lacks the route, and a missing warning must not fail the command.
+/// Requests the overrides of these units, or of all if there are none. Errors are ignored:
+/// fleet 1.0 lacks the route, and a missing warning must not fail the command.
 async fn find(client: &Client, units: &[String]) -> Vec<Override> {
     client.overrides(units).await.unwrap_or_default().overrides
 }

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const MAX_NOTES: usize = 5;
 
-/// The problems of the machines, and of some units. A server of an earlier release knows none.
+/// The problems of the machines, and of some units. A server of fleet 1.0 knows none.
 pub(crate) async fn find(
     client: &Client,
     units: &[String],
@@ -123,14 +123,13 @@ pub(crate) async fn check_machines(client: &Client) -> bool {
         .unwrap_or_default();
     output::set_status_line("Checking the machines");
     let (paths, problems) = tokio::join!(
-        client.check_paths().if_supported(),
+        client.check_paths().into_future(),
         find(client, &[], None, Some(Recheck::All))
     );
     output::set_status_line("");
     let mut messages = match paths {
         Ok(check) => Vec::from_iter(
             check
-                .unwrap_or_default()
                 .problems
                 .iter()
                 .map(|path| format!("{}. {}", path.message, path.remedy)),

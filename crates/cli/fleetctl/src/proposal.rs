@@ -9,8 +9,6 @@ use api_types::v2::Proposal;
 use client::Client;
 use terminal::warnings;
 
-use crate::earlier_release;
-
 /// Prints the warnings that these changes get.
 ///
 /// # Errors
@@ -18,8 +16,8 @@ use crate::earlier_release;
 /// command continues; if the server is down, its next request says so.
 pub(crate) async fn warn(client: &Client, changes: &Proposal) -> anyhow::Result<()> {
     match client.warnings(changes).if_supported().await {
-        Ok(Some(found)) => found.iter().for_each(warnings::warn),
-        Ok(None) => earlier_release::guards::warn_of_proposal(client, changes).await,
+        // fleet 1.0 has no warnings
+        Ok(found) => found.iter().flatten().for_each(warnings::warn),
         Err(error) if error.code() == Some(403) => return Err(error.into()),
         Err(error) if warnings::policy().strict => {
             return Err(error).context("Unable to check the change");

@@ -90,8 +90,6 @@ pub(crate) async fn resolve(
         FileAction::Keep | FileAction::CannotReplace => None,
     }));
     resolver.quadlets.prepare(client, &mut submitted).await?;
-    let named = submitted.iter().map(|(name, file)| (*name, &**file));
-    crate::earlier_release::guards::check_boundary(client, named.collect()).await?;
     let files = submitted.iter().map(|(_, file)| &**file);
     resolver.trees.upload(client, files).await?;
     Ok((units, watch))
@@ -345,7 +343,6 @@ impl<'a> Resolver<'a> {
         let name = parse_name(argument)?;
         let written_name = UnitName::parse(self.client.namespace().plain(name.as_str()))?;
         let directory = path.parent().unwrap_or(Path::new(""));
-        self.trees.keep_stored(self.client, directory, &file).await;
         let pinned = self.trees.pin(&written_name, file, directory);
         let mut file = pinned.with_context(failed)?;
         if let Some(scope) = &self.scope {

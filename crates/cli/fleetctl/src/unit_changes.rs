@@ -16,12 +16,11 @@ use client::{
     BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, is_global, unit_options,
 };
 use futures_util::{StreamExt, stream};
+use model::DesiredState;
 use model::boot_order::{self, Transition};
-use model::protocol::LARGE_ROLLOUTS;
 use model::requirements::UpdatePolicy;
-use model::rollout::{DEFAULT_SETTLE_TIME, MAX_LISTED_TARGETS};
-use model::{DesiredState, Rollout};
-use terminal::{output, warnings};
+use model::rollout::DEFAULT_SETTLE_TIME;
+use terminal::output;
 use unitfile::{UnitFile, UnitName};
 
 use crate::args::Blocking;
@@ -39,8 +38,6 @@ pub(crate) struct UnitChange {
     pub(crate) global: bool,
     /// The unit file to submit: the unit is new, or is replaced.
     pub(crate) file: Option<UnitFile>,
-    /// The set that the unit is to belong to. If empty, it keeps its set.
-    pub(crate) set: String,
     /// How long the unit must run without a crash to count as started. If a running unit is updated
     /// and crashes within this time, it gets its previous file back.
     ///
@@ -70,7 +67,6 @@ impl UnitChange {
             global: before.global,
             before,
             file: None,
-            set: String::new(),
             settle_time: None,
             start_again: false,
         }
@@ -115,10 +111,7 @@ impl UnitChange {
     }
 
     fn changes_record(&self, goal: Goal) -> bool {
-        self.file.is_some()
-            || self.start_again
-            || !self.set.is_empty()
-            || self.before.desired_state != goal.desired_state()
+        self.file.is_some() || self.start_again || self.before.desired_state != goal.desired_state()
     }
 
     fn request(&self, goal: Goal) -> v1::Unit {
@@ -256,7 +249,6 @@ impl Sent {
             self.refused.insert(name.to_owned());
             return;
         }
-        result.warnings.iter().for_each(warnings::warn);
         let is_in_rollout = !result.rollout.is_empty();
         if has_file && prints_inactive(client, change, is_in_rollout) {
             output::print(&format!("Unit {name} inactive"));
@@ -280,7 +272,7 @@ fn prints_inactive(client: &Client, change: &UnitChange, is_in_rollout: bool) ->
     }
 }
 
-/// Sends changes with the same set, and reports new units and refused requests.
+/// Sends changes, and reports new units and refused requests.
 ///
 /// The server decides which units get their new files in a rollout. Only a single unit that need not
 /// settle is always replaced at once, as in fleet 1.0.
@@ -296,9 +288,6 @@ pub(crate) async fn send_changes(
     let updates: Vec<&UnitChange> = to_send().filter(|change| change.is_update()).collect();
     let needs_rollout = |change: &&UnitChange| change.global || change.settle_time.is_some();
     let allows_rollout = updates.len() > 1 || updates.iter().any(needs_rollout);
-    check_rollout_size(client, &updates)
-        .await
-        .context(goal.error_prefix())?;
     let (mut changes, mut sent) = (Vec::from_iter(to_send()), Sent::default());
     if allows_rollout && changes.len() > BATCH_SIZE {
         // send running units first: the first batch must begin the rollout that later batches join
@@ -310,10 +299,7 @@ pub(crate) async fn send_changes(
     }
     let request = PutUnits {
         units: changes.iter().map(|change| change.request(goal)).collect(),
-        set: changes
-            .first()
-            .map(|change| change.set.clone())
-            .unwrap_or_default(),
+        set: String::new(),
         rollout: allows_rollout,
         start: changes.iter().any(|change| change.start_again),
     };
@@ -325,29 +311,6 @@ pub(crate) async fn send_changes(
         sent.add(client, goal, change, result);
     }
     Ok(sent)
-}
-
-/// Refuses an update with more instances than a rollout of an earlier release can hold. The server
-/// would notice too late: it gets the units in batches, and would already update the first ones.
-async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow::Result<()> {
-    let mut sizes: BTreeMap<UnitName, usize> = BTreeMap::new();
-    for unit in updates
-        .iter()
-        .flat_map(|change| UnitName::parse(change.name()))
-    {
-        *sizes.entry(Rollout::service(&unit)).or_default() += 1;
-    }
-    // `>=`, because the template also takes a place in the rollout
-    let Some((service, size)) = sizes.iter().find(|(_, size)| **size >= MAX_LISTED_TARGETS) else {
-        return Ok(());
-    };
-    let feature = format!("a rollout of {size} instances of {service}");
-    let capabilities = client.capabilities().await?;
-    // fleet 1.0 has no rollouts
-    if capabilities.protocol > 0 {
-        capabilities.require(LARGE_ROLLOUTS, &feature)?;
-    }
-    Ok(())
 }
 
 fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {

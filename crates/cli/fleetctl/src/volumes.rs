@@ -15,7 +15,7 @@ use crate::timestamp;
 /// Returns the volumes of the namespace.
 ///
 /// # Errors
-/// If the request fails, or the server has an earlier release.
+/// If the request fails.
 pub(crate) async fn list_with_sizes(client: &Client) -> anyhow::Result<Volumes> {
     let listed = client.volumes_with_sizes().await;
     let mut listed = listed.context("Unable to list the volumes")?;

@@ -45,8 +45,7 @@ use anyhow::Context;
 use client::{Client, UploadProgress};
 use model::content::Digest;
 use model::files::{
-    Manifest, check_path, files_version, manifests, named_paths, shipped_project,
-    with_files_version,
+    Manifest, files_version, manifests, named_paths, shipped_project, with_files_version,
 };
 use model::requirements::check_named_paths;
 use model::resources::format_size;
@@ -170,40 +169,6 @@ impl LocalTrees {
         let tree = Arc::new(scan::scan(&key, top, &mut self.summaries)?);
         self.trees.insert(key, Arc::clone(&tree));
         Ok(tree)
-    }
-
-    /// Reads the files of a unit in the form that the cluster has, and caches them for later calls.
-    ///
-    /// fleetctl rewrites the headers of compiled Python modules, but 1.2.0 sent them unchanged. If
-    /// the cluster has only the unchanged form, that form is kept. Otherwise applying the same
-    /// directory would give another digest, and restart its units.
-    pub async fn keep_stored(&mut self, client: &Client, directory: &Path, file: &UnitFile) {
-        let paths = named_paths(file);
-        let is_valid = !paths.is_empty() && paths.iter().all(|path| check_path(path).is_ok());
-        let key = Selection::new(directory, paths);
-        if !is_valid || self.trees.contains_key(&key) {
-            return;
-        }
-        let Ok(adapted) = self.read(directory, file) else {
-            return;
-        };
-        if self.summaries.modules.is_empty() || !self.trees.contains_key(&key) {
-            return;
-        }
-        let stored = client.manifests().await.unwrap_or_default();
-        let is_stored =
-            |tree: &LocalTree| stored.iter().any(|copies| copies.manifest == tree.digest);
-        if !is_stored(&adapted) {
-            // read the files again without rewriting the modules, and look for that form
-            self.trees.remove(&key);
-            self.summaries.keeps_modules = true;
-            let unchanged = self
-                .read(directory, file)
-                .ok()
-                .filter(|tree| is_stored(tree));
-            self.summaries.keeps_modules = false;
-            self.trees.insert(key, unchanged.unwrap_or(adapted));
-        }
     }
 
     /// Reads the image in `directory`, and returns the digest of its manifest.

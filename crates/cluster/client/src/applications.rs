@@ -146,7 +146,7 @@ impl Client {
         &self,
         set: &str,
     ) -> Result<(Option<Deployment>, Option<Deployment>), ClientError> {
-        // a set has no deployments if an earlier release has created its units
+        // a set has no deployments if its units were stored without one
         let history = self.deployments(set).if_found().await?.unwrap_or_default();
         let successes = history.iter().filter(|it| it.state == Phase::Succeeded);
         let success = match successes.min_by_key(|it| it.only_variables) {

@@ -1,9 +1,9 @@
 //! [`Client`], and what all requests share.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use api_types::v2::Capabilities;
 use api_types::warning::Warning;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -29,7 +29,7 @@ pub struct Client {
     /// Called when a stream loses the server, with the time for which it tries to reconnect.
     pub(crate) on_connection_lost: fn(&ClientError, Duration),
     /// What the server can do, once that is known.
-    pub(crate) capabilities: Arc<OnceLock<Capabilities>>,
+    pub(crate) is_fleet_1_0: Arc<AtomicBool>,
     pub(crate) wording: Wording,
     namespace: NamespaceChoice,
 }
@@ -96,7 +96,7 @@ impl Client {
         Ok(Client {
             http: Arc::new(http),
             on_connection_lost: options.on_connection_lost,
-            capabilities: Arc::default(),
+            is_fleet_1_0: Arc::default(),
             wording: Wording::Plain,
             namespace: options.namespace,
         })

@@ -56,8 +56,8 @@ pub enum TransferError {
 }
 
 impl Client {
-    /// Lists the manifests that unit files name, with their copies. Empty if the server is older
-    /// than `Files=`.
+    /// Lists the manifests that unit files name, with their copies. Empty if the server keeps no
+    /// files.
     ///
     /// # Errors
     /// If the request fails.

@@ -30,7 +30,7 @@ pub enum ClientError {
     /// The server has sent options that do not form a unit file.
     #[error(transparent)]
     MalformedUnit(#[from] unitfile::ParseError),
-    /// The server or another machine runs an earlier release.
+    /// The server lacks the route, as fleet 1.0 lacks API v2.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
     /// A watch ended and could not be reopened.

@@ -12,7 +12,6 @@ use api_types::v2::exec::{
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{self, Incoming};
-use model::protocol::{BUILDS, OPERATIONS};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 
@@ -52,10 +51,7 @@ impl Client {
         start: Start,
     ) -> Result<RunningCommand, ClientError> {
         let route = self.post::<()>(&format!("/units/{}/exec", percent_encode(unit)));
-        let request = route
-            .since(OPERATIONS)
-            .query("machine", [machine_id])
-            .slow();
+        let request = route.query("machine", [machine_id]).slow();
         RunningCommand::start(request, Frame::Start(start)).await
     }
 
@@ -66,7 +62,7 @@ impl Client {
     #[boxed::future]
     pub async fn build_image(&self, machine_ids: &[&str]) -> Result<RunningCommand, ClientError> {
         let namespace = self.namespace().get().map(ToString::to_string);
-        let route = self.post::<()>("/quadlets/build").since(BUILDS).slow();
+        let route = self.post::<()>("/quadlets/build").slow();
         let request = route
             .query("machine", machine_ids)
             .query("namespace", namespace);

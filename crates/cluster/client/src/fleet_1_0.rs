@@ -1,6 +1,7 @@
 //! What API v2 has, assembled from API v1 for a server of fleet 1.0.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 use api_types::v1;
 use api_types::v2::{Extensible, MachineSummary, MachineUnitState, PutResult, UnitStatus};
@@ -13,6 +14,23 @@ use crate::{Client, ClientError, is_global, unit_file};
 const MAX_SINGLE_REQUESTS: usize = 8;
 
 impl Client {
+    /// Awaits a request of API v2. `None` if the server is fleet 1.0, which the client then remembers.
+    pub(crate) async fn unless_fleet_1_0<T>(
+        &self,
+        request: impl IntoFuture<Output = Result<T, ClientError>>,
+    ) -> Result<Option<T>, ClientError> {
+        if self.is_fleet_1_0.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        match request.await {
+            Err(ClientError::Unsupported(_)) => {
+                self.is_fleet_1_0.store(true, Ordering::Relaxed);
+                Ok(None)
+            }
+            response => response.map(Some),
+        }
+    }
+
     /// Sends a unit as the client of fleet 1.0 does: one request creates the unit, a second one sets
     /// its desired state.
     pub(crate) async fn put_with_v1(&self, unit: &v1::Unit) -> Result<PutResult, ClientError> {
@@ -50,8 +68,7 @@ impl Client {
         Ok(self.machines().await?.into_iter().map(summary).collect())
     }
 
-    /// Lists the units, and requests their statuses by name. This is for servers without the list
-    /// of statuses: fleet 1.0, and also Flotilla 1.0.0.
+    /// Lists the units, and requests their statuses by name, because fleet 1.0 has no list of statuses.
     pub(crate) async fn unit_statuses_by_name(&self) -> Result<Vec<UnitStatus>, ClientError> {
         let names = Vec::from_iter(self.units().await?.into_iter().map(|unit| unit.name));
         self.statuses_of(&names).await

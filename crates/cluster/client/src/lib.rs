@@ -13,10 +13,9 @@
 //! | `watch`, `events`, `journal`, `unit_watch`, `exec` | streams |
 //! | `applications` | the answers from which the crate `application` resolves names and judges an application |
 //! | `contents` | uploads and downloads of the files of units |
-//! | `capabilities`, `fleet_1_0` | what a server can do; substitutes from API v1 |
+//! | `fleet_1_0` | substitutes from API v1 |
 
 mod applications;
-mod capabilities;
 mod client;
 mod connector;
 mod contents;

@@ -37,7 +37,7 @@ impl MachineNames {
     /// Replaces the ID in each `machine 1f8dd964` of a text with the name.
     ///
     /// The cluster writes IDs into its reasons, because programs read them, and they outlast a name.
-    /// Stored events and the states of earlier releases have a reason only as such a text.
+    /// Stored events and states may have a reason only as such a text.
     pub fn in_text(&self, text: &str) -> String {
         let mut named = String::with_capacity(text.len());
         for (index, part) in text.split_inclusive("machine ").enumerate() {

@@ -10,7 +10,6 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, StatusCode};
-use model::Protocols;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -26,13 +25,13 @@ pub(crate) const SLOW: Duration = Duration::from_secs(60);
 /// The slowest rate at which the body of such a request is expected to be sent and stored.
 const BYTES_PER_SECOND: usize = 100_000;
 
+const NEEDS_V2: &str = "this command needs API v2, which this server does not support";
+
 /// A request whose response is a `T`, or lines of them. Awaiting it sends it.
 #[must_use = "a request is sent when it is awaited"]
 pub struct Request<T> {
     pub(crate) client: Client,
     pub(crate) message: Message,
-    /// The protocol that has added the route. `None` if every server has it.
-    since: Option<u32>,
     wording: Wording,
     response: PhantomData<fn() -> T>,
 }
@@ -49,7 +48,6 @@ impl Client {
         Request {
             client: self.clone(),
             message,
-            since: None,
             wording: self.wording,
             response: PhantomData,
         }
@@ -57,9 +55,7 @@ impl Client {
 
     pub(crate) fn v2<T>(&self, method: Method, path: &str) -> Request<T> {
         let request = self.request(method, &format!("/v2{path}"));
-        request
-            .since(Protocols::FIRST.latest)
-            .worded(Wording::Plain)
+        request.worded(Wording::Plain)
     }
 
     pub(crate) fn get<T>(&self, path: &str) -> Request<T> {
@@ -122,12 +118,6 @@ impl<T> Request<T> {
         self.taking(SLOW + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64))
     }
 
-    /// Sets the protocol version that added the route, for the error if the server lacks it.
-    pub(crate) fn since(mut self, protocol: u32) -> Self {
-        self.since = Some(protocol);
-        self
-    }
-
     /// Chooses the words of errors, for a route of API v2 that stands for one of fleet 1.0.
     pub(crate) fn worded(self, wording: Wording) -> Self {
         Request { wording, ..self }
@@ -163,19 +153,13 @@ impl<T> Request<T> {
             return Ok(());
         }
         let (code, message) = (status.as_u16(), error_message(body));
-        Err(match (code, message.is_empty(), self.since) {
+        let is_v2 = self.message.path.starts_with("/fleet/v2/");
+        Err(match (code, message.is_empty()) {
             // the server lacks the route: an existing route of API v2 sends a message with its 404
-            (404, true, Some(protocol)) | (405, _, Some(protocol)) => {
-                Unsupported::by_server(protocol, "this request").into()
-            }
-            // a server before 1.4.0 rejects users who are limited to namespaces, and cannot say why
-            (401, false, _) if self.client.namespace().get().is_some() => {
-                let hint = "a user who is limited to namespaces also needs fleetd 1.4.0 or later on the server";
-                self.wording.error(code, &format!("{message}; {hint}"), "")
-            }
+            (404, true) | (405, _) if is_v2 => Unsupported(NEEDS_V2.to_owned()).into(),
             // keep the message, which `Wording` would replace for a 503: these routes work without
             // the store
-            (_, false, _) if self.message.path.starts_with("/fleet/v2/cluster/members") => {
+            (_, false) if self.message.path.starts_with("/fleet/v2/cluster/members") => {
                 ClientError::Api { code, message }
             }
             _ => self
@@ -197,13 +181,13 @@ impl<T: DeserializeOwned + 'static> Request<T> {
         }
     }
 
-    /// Sends the request. `None` if the cluster takes no such request, or none of this size.
+    /// Sends the request. `None` if the server takes no such request.
     ///
     /// # Errors
     /// If it fails for another reason.
     pub async fn if_supported(self) -> Result<Option<T>, ClientError> {
         match self.await {
-            Err(error) if error.is_unsupported() || error.code() == Some(413) => Ok(None),
+            Err(error) if error.is_unsupported() => Ok(None),
             response => response.map(Some),
         }
     }

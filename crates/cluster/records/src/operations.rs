@@ -1,7 +1,7 @@
 //! Operations: the API requests them, the leader advances them, and machines report their steps.
 //!
-//! The key of an operation is its number. While a machine runs a release without such numbers, only
-//! `scale` and `rebalance` can begin. They get the number 0, and their subject is the key.
+//! The key of an operation is its number. Stored records of 1.3.0 have their subject as the key, and
+//! the number 0.
 //!
 //! An *operation* is the record of work that takes time. Its *subject* is what it acts on.
 
@@ -17,22 +17,16 @@ use crate::{EventBatch, Leadership, RecordKind, Registry, compare};
 const WRITING: &str = "writing an operation";
 
 impl Registry {
-    /// Records a new operation with the next number. Returns none if its kind needs a number, and a
-    /// machine's release does not support numbers.
+    /// Records a new operation with the next number.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, or the record is too large.
     #[boxed::future]
-    pub async fn begin_operation(&self, mut new: Operation) -> Result<Option<Operation>, Error> {
+    pub async fn begin_operation(&self, mut new: Operation) -> Result<Operation, Error> {
         loop {
-            let cluster = self
-                .snapshot(&[RecordKind::Machines, RecordKind::Operations])
-                .await?;
-            if cluster.next_operation_number().is_none() && !new.kind.is_named_by_subject() {
-                return Ok(None);
-            }
+            let cluster = self.snapshot(&[RecordKind::Operations]).await?;
             if self.add_operation(&mut new, &cluster).await? {
-                return Ok(Some(new));
+                return Ok(new);
             }
         }
     }
@@ -47,7 +41,7 @@ impl Registry {
         new: &mut Operation,
         cluster: &Cluster,
     ) -> Result<bool, Error> {
-        new.number = cluster.next_operation_number().unwrap_or(0);
+        new.number = cluster.next_operation_number();
         let revision = cluster
             .operations
             .get(&new.key())
@@ -238,7 +232,7 @@ impl Leadership {
     }
 }
 
-/// The name of an edit in the metrics. These names must stay, because earlier releases have them.
+/// The name of an edit in the metrics. These names must stay, because queries select them.
 fn metric_label(edit: &Edit) -> &'static str {
     let is_maintenance = edit.reboot.is_some() || !edit.displaced.is_empty();
     if edit.operation.is_some() {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::protocol::{START_AGAIN, TEMPLATES};
 use model::{Change, Cluster, DesiredState, Ending, MachineId, Unit};
 use scheduler::{PlanContext, plan};
 use tokio::time::{Instant, sleep};
@@ -99,7 +98,7 @@ fn find_difference(
         .or_else(|| {
             machines
                 .values()
-                .find_map(|machine| find_protocol_difference(cluster, machine))
+                .find_map(|machine| find_schedule_difference(cluster, machine))
         })
         .or_else(|| rollouts::find_difference(cluster))
         .or_else(|| {
@@ -116,36 +115,28 @@ fn find_unregistered_machine(
     machines: &BTreeMap<MachineId, SimMachine>,
 ) -> Option<String> {
     machines.iter().find_map(|(id, machine)| {
-        let registered = cluster
-            .machines
-            .get(id)
-            .map(|it| (&it.address, it.protocols));
-        let expected = (&machine.address, machine.protocols);
+        let registered = cluster.machines.get(id).map(|it| &it.address);
+        let expected = &machine.address;
         (registered != Some(expected))
             .then(|| format!("{id} has {expected:?}, and has registered {registered:?}"))
     })
 }
 
-/// Finds a schedule that does not match the protocols of its machine. A machine gets the template
-/// only with `TEMPLATES`, and start requests for fenced units only with `START_AGAIN`.
-fn find_protocol_difference(cluster: &Cluster, machine: &SimMachine) -> Option<String> {
-    let (id, protocols) = (&machine.id, machine.protocols);
+/// Finds a schedule with the wrong template, or with an outdated start request.
+fn find_schedule_difference(cluster: &Cluster, machine: &SimMachine) -> Option<String> {
+    let id = &machine.id;
     let schedule = cluster.schedule.get(id)?;
     let is_needed = schedule.keys().any(|it| units::needs_template(it.as_str()));
     let template = cluster.units.get(units::TEMPLATE);
-    let expected = template.filter(|_| is_needed && protocols.include(TEMPLATES));
+    let expected = template.filter(|_| is_needed);
     let assigned = schedule.get(units::TEMPLATE);
     if assigned.map(|it| it.hash) != expected.map(|it| it.hash) {
-        return Some(format!(
-            "{id} with {protocols:?} has the template {assigned:?}"
-        ));
+        return Some(format!("{id} has the template {assigned:?}"));
     }
     schedule.iter().find_map(|(name, assignment)| {
         let requested = cluster.units.get(name)?.start_request;
-        let is_allowed = protocols.include(START_AGAIN) || !units::is_fenced(name.as_str());
-        let expected = if is_allowed { requested } else { 0 };
-        (assignment.start_request != expected)
-            .then(|| format!("{id} with {protocols:?} has {name} as {assignment:?}"))
+        (assignment.start_request != requested)
+            .then(|| format!("{id} has {name} as {assignment:?}"))
     })
 }
 

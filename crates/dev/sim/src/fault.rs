@@ -47,8 +47,6 @@ pub(crate) enum FaultKind {
     ChangeMetadata,
     /// The machine gets another address, which breaks its connections.
     ChangeAddress,
-    /// fleetd is restarted with the other protocol of the records: upgraded, or downgraded.
-    ChangeProtocol,
     /// All machines are disconnected from the store.
     DisconnectStore,
     /// The store is killed and restarted with its log.
@@ -61,7 +59,7 @@ pub(crate) enum FaultKind {
     SetClock,
 }
 
-const KINDS: [FaultKind; 21] = [
+const KINDS: [FaultKind; 20] = [
     FaultKind::Disconnect,
     FaultKind::BlockRequests,
     FaultKind::BlockResponses,
@@ -77,7 +75,6 @@ const KINDS: [FaultKind; 21] = [
     FaultKind::SystemdUnreachable,
     FaultKind::ChangeMetadata,
     FaultKind::ChangeAddress,
-    FaultKind::ChangeProtocol,
     FaultKind::DisconnectStore,
     FaultKind::KillStore,
     FaultKind::CompactStore,

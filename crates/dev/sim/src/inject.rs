@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, Result};
 use fleetd::daemon::Shutdown;
-use model::Protocols;
 use testkit::{Rng, determinism};
 
 use crate::cluster::SimCluster;
@@ -74,7 +73,6 @@ impl Fault {
             }
             FaultKind::KillFleetd
             | FaultKind::RestartFleetd
-            | FaultKind::ChangeProtocol
             | FaultKind::StopFleetd
             | FaultKind::PowerLoss => {
                 machine.start_fleetd().await;
@@ -139,13 +137,6 @@ async fn begin_on_machine(kind: FaultKind, machine: &mut SimMachine, rng: &mut R
             machine.address = format!("10.0.0.{}", rng.range(1..=9));
             machine.link.reset_connections();
             machine.reload_fleetd();
-        }
-        FaultKind::ChangeProtocol => {
-            machine.stop_fleetd(Shutdown::KeepUnits).await;
-            machine.protocols = match machine.protocols {
-                Protocols::FIRST => Protocols::SUPPORTED,
-                _ => Protocols::FIRST,
-            };
         }
         FaultKind::FreezeFleetd if machine.runs_fleetd() => machine.set_frozen(true),
         FaultKind::SystemdUnreachable => machine.systemd().set_unreachable(true),

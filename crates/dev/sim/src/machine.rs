@@ -14,7 +14,7 @@ use fleetd::daemon::{Daemon, Parts, Shutdown};
 use fleetd::lease::{self, Grants, MAX_ABSENCE};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use model::credentials::UsedCredential;
-use model::{Machine, MachineId, Protocols};
+use model::{Machine, MachineId};
 use records::Registry;
 use systemd::{Bus, Systemd as _, Tools};
 use tokio::time::{Instant, timeout};
@@ -37,7 +37,6 @@ pub(crate) struct SimMachine {
     pub(crate) id: MachineId,
     pub(crate) link: Link,
     pub(crate) address: String,
-    pub(crate) protocols: Protocols,
     pub(crate) metadata: BTreeMap<String, String>,
     /// When a fault last disturbed the machine.
     pub(crate) last_disturbed: Instant,
@@ -101,7 +100,6 @@ impl SimMachine {
             id,
             link,
             address: String::new(),
-            protocols: Protocols::SUPPORTED,
             metadata: BTreeMap::new(),
             last_disturbed: Instant::now(),
             ttl,
@@ -317,7 +315,6 @@ impl SimMachine {
         Machine {
             networks: Some([("eth0".to_owned(), networks)].into()),
             address: self.address.clone(),
-            protocols: self.protocols,
             metadata: self.metadata.clone(),
             version: "1.0.0".to_owned(),
             hardware_id: self.hardware_id.clone(),

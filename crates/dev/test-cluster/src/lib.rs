@@ -70,12 +70,6 @@ impl TestCluster {
                     Some(Machine { witness, ..machine }),
                 ));
             }
-            ["refuses-templates", id] => {
-                if let Some(mut machine) = self.cluster.machines.get(*id).cloned() {
-                    machine.protocols = model::Protocols::FIRST;
-                    self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
-                }
-            }
             ["requires-epoch", id, epoch] => {
                 let mut machine = self.cluster.machines[*id].clone();
                 machine.min_epoch = epoch.parse().unwrap();

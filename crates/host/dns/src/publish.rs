@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use model::names::Zone;
 use model::names::table::{DEMAND, DerivedTable, Entry};
-use model::protocol::NAMES_TABLE;
 use os::file_watch::{AddWatchFlags, FileWatch};
 use os::pace::Pace;
 use records::{Registry, TableWatch};
@@ -88,7 +87,7 @@ async fn follow_records(
         let is_written =
             !has_zone(mirror.cluster()) || file.write(Zone::from_table(table.entries()));
         sleep(PACE.pause_after(started.elapsed())).await;
-        if !is_demanded && mirror.cluster().machine_without(NAMES_TABLE).is_none() {
+        if !is_demanded {
             is_demanded = registry.demand_names_table().await.is_ok();
         }
         let changed = timeout(patience(is_written), mirror.changed_items());

@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use model::names::table::{DEMAND, DerivedTable, Entry};
-use model::protocol::NAMES_TABLE;
 use model::{ChangeSet, MachineId};
 use records::{LeaderWatch, Registry, TableWatch};
 use tokio::time::{Instant, sleep, timeout};
@@ -46,8 +45,7 @@ async fn write_tables(registry: &Registry, machine: &MachineId) -> Infallible {
         table.update(cluster, &changes);
         let pause = PACE.pause_after(started.elapsed()).min(RENEWAL / 2);
         // without a write the seal expires, and the machines read the records themselves
-        let is_readable = cluster.machine_without(NAMES_TABLE).is_none();
-        if is_readable && has_zone(cluster) && mirror.is_connected() {
+        if has_zone(cluster) && mirror.is_connected() {
             let outcome = timeout(WRITE_TIMEOUT, writer.write(table.entries())).await;
             if !matches!(outcome, Ok(Ok(()))) {
                 tracing::debug!(?outcome, "cannot write the table of the names");

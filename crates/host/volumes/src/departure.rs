@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
-use model::protocol::DEPARTED_REPLICAS;
 use model::volume::{VolumeName, VolumeRecord};
 use records::RecordKind;
 use tokio::time::{Instant, sleep, timeout};
@@ -48,11 +47,7 @@ impl Volumes {
         let Some(membership) = membership.filter(|_| is_needed) else {
             return Ok(());
         };
-        let kinds = [RecordKind::Machines, RecordKind::Volumes];
-        let cluster = self.registry.snapshot(&kinds).await?;
-        if cluster.machine_without(DEPARTED_REPLICAS).is_some() {
-            return Ok(());
-        }
+        let cluster = self.registry.snapshot(&[RecordKind::Volumes]).await?;
         for (name, record) in cluster.volumes.all.iter() {
             if let Some(next) = departure::announce(record, &self.machine) {
                 let is_written = membership.put_volume(name, &next, None).await?;

@@ -35,9 +35,8 @@ pub(crate) struct OwnOperation<'a> {
 }
 
 impl<'a> OwnOperation<'a> {
-    /// Records the operation of a request. Returns none for other requests, and while a machine
-    /// runs 1.3.0, which lacks numbered operations. Only a restore stores its request, so only a
-    /// restore can be resumed after a restart of fleetd.
+    /// Records the operation of a request. Returns none for other requests. Only a restore stores its
+    /// request, so only a restore can be resumed after a restart of fleetd.
     pub(crate) async fn begin(
         registry: &'a Registry,
         machine: &'a MachineId,
@@ -67,10 +66,10 @@ impl<'a> OwnOperation<'a> {
             },
             ..Operation::new(kind, unit, author, steps, unix_time())
         });
-        Ok(begun.await?.map(|record| OwnOperation {
+        Ok(Some(OwnOperation {
             registry,
             machine,
-            record,
+            record: begun.await?,
         }))
     }
 

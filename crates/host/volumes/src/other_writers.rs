@@ -14,7 +14,7 @@ impl Volumes {
     /// Asks a machine which processes would write to a volume after its units have stopped.
     ///
     /// # Errors
-    /// The machine does not answer, or has an earlier release.
+    /// The machine does not answer.
     #[boxed::future]
     pub async fn other_writers(
         &self,

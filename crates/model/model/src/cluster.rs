@@ -246,7 +246,6 @@ impl Cluster {
         let volumes = requirements.managed_volumes();
         let is_replicated = volumes.is_some_and(|it| it.mode.is_replicated());
         !machine.witness
-            && (volumes.is_none() || machine.protocols.include(crate::protocol::VOLUMES))
             && (!is_replicated || self.volumes.can_replicate(&machine.id))
             && (!requirements.is_quadlet || machine.podman.is_some())
             && (requirements.selector).matches(&self.effective_metadata(machine))

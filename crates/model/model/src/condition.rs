@@ -37,7 +37,7 @@ pub struct Condition {
     /// What the machine has found, in one line; empty if the status is true.
     #[serde(skip_serializing_if = "is_default")]
     pub reason: String,
-    /// The failure, if something depends on its kind. Releases before 1.6.0 do not set it.
+    /// The failure, if something depends on its kind. Records stored before 1.6.0 lack it.
     #[serde(skip_serializing_if = "is_default")]
     pub cause: Cause,
     /// Since when the condition has its status, in seconds since the Unix epoch.
@@ -79,8 +79,8 @@ pub enum Cause {
     Other,
 }
 
-/// The reason text of each cause. Earlier releases have no field `cause` and compare these texts,
-/// so they must not change.
+/// The reason text of each cause. Records stored before 1.6.0 have only these texts, so they
+/// must not change.
 const REASONS: [(Cause, &str); 3] = [
     (Cause::Refused, "connection refused"),
     (

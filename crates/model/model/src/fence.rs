@@ -47,7 +47,7 @@ pub struct Claim {
     pub machine: MachineId,
     /// The boot in which the machine claimed the unit. The unit has not survived a later boot.
     pub boot_id: String,
-    /// The machine's [`hardware_id`](Machine::hardware_id); empty in earlier releases.
+    /// The machine's [`hardware_id`](Machine::hardware_id); empty in old stored records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hardware_id: String,
     /// How long after the machine's lease has expired the unit must have stopped.

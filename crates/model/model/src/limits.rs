@@ -52,7 +52,7 @@ limits! {
     /// The instances that `Instances=` may ask for.
     INSTANCES: "a template", 10_000, "instances", "as `Instances=` and `fleetctl scale` start them";
     /// The units of a rollout, and the machines of its global units.
-    ROLLOUT: "a rollout", 20_000, "units and machines", "2,000 while a machine runs a release before 1.2.0";
+    ROLLOUT: "a rollout", 20_000, "units and machines", "";
     /// The record of a rollout. The new unit files are part of the same request to the store.
     ROLLOUT_RECORD: "the record of a rollout", 1_000_000, "bytes",
         "an instance takes its name, or about 150 bytes if its unit file differs from the others";
@@ -93,7 +93,7 @@ limits! {
     REQUEST_BODY: "the body of a request", 4 << 20, "bytes", "apart from backups and directories";
     /// The body of a request that carries a directory.
     DIRECTORY_REQUEST: "a request to apply a directory", 256 << 20, "bytes",
-        "without `Files=`; `fleetctl` applies a larger directory in several requests, without a deployment";
+        "without `Files=`";
     /// The entries of that request. An empty one takes 3 bytes there, and 100 in memory.
     DIRECTORY_ENTRIES: "a request to apply a directory", 2_000_000, "files and variables", "";
     /// The unit files of a directory, in the memory of the fleetd that plans its deployment.

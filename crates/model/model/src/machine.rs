@@ -69,8 +69,7 @@ pub struct Machine {
     #[serde(deserialize_with = "valid_units")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub own_units: BTreeMap<UnitName, String>,
-    /// The networks of the machine's interfaces that have a carrier; none in earlier releases, which
-    /// do not know `Address=`.
+    /// The networks of the machine's interfaces that have a carrier; none in stored records of 1.0.0.
     #[serde(deserialize_with = "valid_networks")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: Option<Networks>,
@@ -87,7 +86,7 @@ pub struct Machine {
     /// carrier for some seconds. These units move.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unusable_addresses: BTreeSet<IpAddr>,
-    /// The version of its podman; none if it has no podman, and in earlier releases.
+    /// The version of its podman; none if it has no podman.
     #[serde(default, skip_serializing_if = "is_default")]
     pub podman: Option<PodmanVersion>,
     /// The major versions of PostgreSQL whose server it has from Debian's packages.
@@ -99,7 +98,7 @@ pub struct Machine {
     /// Whether the machine only votes, and runs no unit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub witness: bool,
-    /// The value of its metadata key `store_zone_key`; empty if it has none, and in earlier releases.
+    /// The value of its metadata key `store_zone_key`; empty if it has none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub zone: String,
     /// Its part of the cluster's network, if there is one.

@@ -27,8 +27,8 @@ pub const REBALANCE: &str = "rebalance";
 /// How many steps of an operation keep their reason. The size of a record is limited.
 const MAX_REASONS: usize = 100;
 
-/// The record `operation/<number>`. While a machine runs 1.3.0, only `scale` and `rebalance` are
-/// operations, and the latest one on each subject is `operation/<subject>`.
+/// The record `operation/<number>`. Stored records of 1.3.0, which are a `scale` or a `rebalance`,
+/// have the key `operation/<subject>`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Operation {
@@ -127,7 +127,7 @@ names! { Kind:
 
 impl Kind {
     /// Whether the latest operation of this kind can be found by its subject, such as
-    /// `web@.service`, in place of a number. The API allows that, and 1.3.0 has only such keys.
+    /// `web@.service`, in place of a number. The API allows that.
     pub fn is_named_by_subject(self) -> bool {
         matches!(self, Kind::Scale | Kind::Rebalance)
     }

@@ -7,7 +7,7 @@
 //! | rollout | `requested`, `running`, `restoring` | `succeeded`, `failed` |
 //! | deployment | `preparing`, `running`, `paused`, `pruning` | `succeeded`, `failed`, `replaced`, `cancelled` |
 //!
-//! Earlier releases cannot read a record with a phase from another row.
+//! The previous release cannot read a record with a phase from another row.
 
 use crate::enum_names::names;
 

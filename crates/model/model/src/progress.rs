@@ -1,8 +1,8 @@
 //! How far the change of one unit is, in an operation, a rollout or a deployment.
 //!
 //! All three use [`Progress`]. Rollouts and deployments have their own words for some of its values
-//! in records and in the API. Earlier releases depend on those words, so a [`Spelling`] translates
-//! them when JSON is read or written.
+//! in records and in the API. Stored records and clients have those words, so a [`Spelling`]
+//! translates them when JSON is read or written.
 
 use crate::UnknownName;
 use crate::enum_names::names;
@@ -81,8 +81,8 @@ impl Progress {
         matches!(self, Self::InProgress | Self::Pending | Self::RollingBack)
     }
 
-    /// Reduces the value to one that a step of an operation may have. Earlier releases cannot read
-    /// an operation that contains the finer distinctions of rollouts and deployments.
+    /// Reduces the value to one that a step of an operation may have. The stored form of an operation
+    /// lacks the finer distinctions of rollouts and deployments.
     #[must_use]
     pub fn of_step(self) -> Self {
         match self {

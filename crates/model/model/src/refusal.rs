@@ -40,8 +40,6 @@ pub enum Refusal {
     MaxPerMachineReached(u32),
     /// The machine has less unreserved memory or CPU than the unit reserves.
     InsufficientResources(Resources),
-    /// The machine runs a release of fleetd that does not know this option.
-    UnsupportedOption(&'static str),
     /// The unit needs this version of podman, and the machine has that one or none.
     NoPodman(PodmanVersion, Option<PodmanVersion>),
     /// The machine has no interface for an address of the unit (`Address=`).
@@ -139,12 +137,6 @@ impl Refusal {
             }
             Refusal::InsufficientResources(reservation) => {
                 format!("cannot reserve {reservation}")
-            }
-            Refusal::UnsupportedOption(option) => {
-                format!(
-                    "{} a release that does not know {option}=",
-                    verb("runs", "run")
-                )
             }
             Refusal::NoPodman(_, None) => format!("{} no podman", verb("has", "have")),
             Refusal::NoPodman(required, Some(present)) => {

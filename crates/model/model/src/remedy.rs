@@ -22,7 +22,6 @@ impl Refusal {
             Refusal::InsufficientResources(_) => {
                 "stop units on this machine that reserve as much".to_owned()
             }
-            Refusal::UnsupportedOption(_) => "upgrade fleetd on this machine".to_owned(),
             Refusal::NoPodman(required, _) => {
                 format!("install podman {required} or later on this machine")
             }
@@ -80,7 +79,6 @@ impl Refusal {
             | Refusal::Volume(_)
             | Refusal::NoPodman(..)
             | Refusal::Lacks(_)
-            | Refusal::UnsupportedOption(_)
             | Refusal::IncompatibleRelease(_) => 4,
             Refusal::MachineIdMismatch(_)
             | Refusal::Witness

@@ -52,7 +52,7 @@ pub use ties::{stop_dependencies, ties};
 pub use update_action::{UpdateAction, can_reload};
 pub use update_order::UpdateOrder;
 pub use update_policy::UpdatePolicy;
-pub use validate::{required_releases, validate};
+pub use validate::validate;
 pub use values::{DEFAULT_WEIGHT, MAX_INSTANCES, MAX_SETTLE_TIME};
 pub(crate) use volumes::is_replicated;
 

@@ -36,7 +36,7 @@ pub use crate::requirements::MAX_SETTLE_TIME;
 /// The default of `UpdateSettleSec=`.
 pub const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of targets that releases before 1.2.0 can read.
+/// Up to this number, each target has its own entry in the record of a rollout.
 pub const MAX_LISTED_TARGETS: usize = 2_000;
 
 /// The record `rollout/<service>`: the latest update of a service.

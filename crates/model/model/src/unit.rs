@@ -27,7 +27,7 @@ pub struct Unit {
     pub requirements: Option<Arc<Requirements>>,
     /// The set that it belongs to, if `fleetctl apply` created it.
     pub set: Option<Arc<str>>,
-    /// Its present and earlier versions; none if an earlier release of fleetd wrote the unit.
+    /// Its present and earlier versions; none if the unit was stored without versions.
     pub versions: Option<Arc<Versions>>,
     /// When a client last asked to start the unit although it was launched already, in milliseconds
     /// since the Unix epoch; 0 if never.
@@ -236,8 +236,7 @@ pub struct UnitState {
     /// [`MAX_SETTLE_TIME`]: crate::rollout::MAX_SETTLE_TIME
     #[serde(default, skip_serializing_if = "is_default")]
     pub crash: String,
-    /// Whether that crash was the failure of the start itself. False if an earlier release of fleetd
-    /// reports the state.
+    /// Whether that crash was the failure of the start itself.
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_failed: bool,
     /// Since when the unit has its ActiveState, in seconds since the Unix epoch; 0 if that is

@@ -8,7 +8,6 @@ use model::deployment::{
     Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, SetRecord,
     UnitBackup,
 };
-use model::protocol::{DATA_STEPS, SET_ASIDE};
 use model::requirements::{SECTION, VOLUME_SIZE};
 use model::volume::State;
 use model::{Cluster, DesiredState, Kind, Phase, Progress, Requirements};
@@ -87,7 +86,6 @@ pub(crate) fn steps(
             .chain([DataTask::Stop, DataTask::Load])
             .chain(restores().map(DataTask::Restore))
             .collect(),
-        _ if cluster.machine_without(DATA_STEPS).is_some() => Vec::new(),
         BackupPolicy::Skip => Vec::new(),
         BackupPolicy::Attempt => due.map(DataTask::AttemptBackup).collect(),
         BackupPolicy::Require => due.map(required).collect(),
@@ -113,11 +111,8 @@ impl Request {
     /// later backup may have another schema. If 5 was rolled back completely, it takes those of 6.
     ///
     /// # Errors
-    /// If that deployment lacks a backup, or the cluster cannot restore one.
+    /// If that deployment lacks a backup.
     pub fn with_data(mut self, cluster: &Cluster) -> Result<Request, UndoError> {
-        if let Some(machine) = cluster.machine_without(DATA_STEPS) {
-            return Err(UndoError::EarlierRelease(machine.id.clone()));
-        }
         let (Some(set), Some(target)) = (cluster.sets.get(&self.set), self.undoes) else {
             return Err(UndoError::UnknownSet(self.set));
         };
@@ -181,7 +176,7 @@ impl Request {
             },
         ));
         let knows_replaced_data = reversed.iter().all(|backup| !backup.set_aside.is_empty());
-        if !knows_replaced_data || cluster.machine_without(SET_ASIDE).is_some() {
+        if !knows_replaced_data {
             return Err(UndoError::Restored(undo.number));
         }
         if !self.is_target_given {

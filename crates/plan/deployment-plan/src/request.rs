@@ -140,9 +140,6 @@ pub enum UndoError {
          \"fleetctl volume restore --to\""
     )]
     Dump(UnitName),
-    /// This machine would not restore the data.
-    #[error("--with-data needs fleetd 1.4.0 on all machines; upgrade machine {} first", .0.short())]
-    EarlierRelease(MachineId),
 }
 
 impl Request {

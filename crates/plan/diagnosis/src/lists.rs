@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use model::condition::{Checks, Subject};
-use model::protocol::CONDITIONS;
 use model::{Cluster, MachineId};
 use unitfile::UnitName;
 
@@ -14,23 +13,12 @@ use crate::probes::Probes;
 /// The maximum length of one list. Further subjects are not checked.
 const MAX_SUBJECTS: usize = 1000;
 
-/// What every machine checks: the needs of all units. `None` while a machine has an earlier release.
-pub fn shared_checks(cluster: &Cluster) -> Option<Checks> {
-    let subjects = || {
-        cluster
-            .needs
-            .keys()
-            .rev()
-            .take(MAX_SUBJECTS)
-            .cloned()
-            .collect()
-    };
-    cluster
-        .machine_without(CONDITIONS)
-        .is_none()
-        .then(|| Checks {
-            subjects: subjects(),
-        })
+/// What every machine checks: the needs of all units.
+pub fn shared_checks(cluster: &Cluster) -> Checks {
+    let needs = cluster.needs.keys().rev();
+    Checks {
+        subjects: needs.take(MAX_SUBJECTS).cloned().collect(),
+    }
 }
 
 /// The needs of the selected units.

@@ -3,7 +3,6 @@
 use api_types::v2::{Problem, ProblemKind, Severity};
 use model::Cluster;
 use model::condition::Subject;
-use model::protocol::CONDITIONS;
 
 use crate::machine;
 
@@ -23,14 +22,6 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
             "fleetd is down on {}: the states of its units may be out of date, and the units move if it is not back within two minutes; see \"journalctl -u fleet\" there.",
             machine(id)
         )));
-    }
-    if let Some(earlier) = cluster.machine_without(CONDITIONS) {
-        let message = format!(
-            "Programs, ports and backups are not checked: {} has an earlier release.",
-            machine(&earlier.id)
-        );
-        problems.push(ProblemKind::Cluster.with(Severity::Unknown, message));
-        return problems;
     }
     for id in cluster
         .machines

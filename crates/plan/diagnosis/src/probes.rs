@@ -12,7 +12,6 @@ use std::net::{IpAddr, SocketAddr};
 use model::condition::{Condition, FRONT_SERVICE, SiteCheck, Subject};
 use model::domain::PORT_NAME;
 use model::endpoints::{Availability, UnitCopy};
-use model::protocol::SITE_CHECKS;
 use model::requirements::ANY_AUTO_PORT;
 use model::{Cluster, Kind, Machine, MachineId, Requirements, glob};
 use unitfile::{UnitName, UnitType};
@@ -79,9 +78,6 @@ pub(crate) struct Probes<'a> {
     ring: Vec<&'a MachineId>,
     /// Those of them that run the front.
     fronts: Vec<&'a MachineId>,
-    /// Whether the port of a unit with a domain gets a `Subject::Site` check, in place of the plain
-    /// connection test. All machines must support that.
-    checks_sites: bool,
 }
 
 impl<'a> Probes<'a> {
@@ -118,7 +114,6 @@ impl<'a> Probes<'a> {
             } else {
                 Vec::new()
             },
-            checks_sites: !fronts.is_empty() && cluster.machine_without(SITE_CHECKS).is_none(),
             fronts,
             ring,
         }
@@ -180,7 +175,7 @@ impl<'a> Probes<'a> {
     }
 
     fn subject_of(&self, copy: &UnitCopy<'_>, address: SocketAddr) -> Subject {
-        if self.checks_sites
+        if self.has_front()
             && copy
                 .requirements
                 .site_ports()

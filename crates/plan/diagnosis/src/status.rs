@@ -1,5 +1,4 @@
-//! What follows from the status of a cluster. Commands, pages, metrics and alarms all use these rules, also
-//! on the answer of an earlier release.
+//! What follows from the status of a cluster. Commands, pages, metrics and alarms all use these rules.
 //!
 //! | file | question |
 //! |---|---|

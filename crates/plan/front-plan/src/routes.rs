@@ -44,7 +44,7 @@ pub enum Answer {
         /// See [`Routes::current_sites`].
         current_sites: Option<String>,
     },
-    /// The answer while its fleetd is down. Earlier releases treat it as no answer.
+    /// The answer while its fleetd is down.
     Ports {
         /// The ports whose sockets have had the same owner since fleetd went down.
         held_ports: BTreeSet<u16>,
@@ -86,7 +86,7 @@ struct Route {
 
 /// How much a route is preferred. A domain's requests go to its routes of the earliest rank.
 ///
-/// The serialized names must not change. The service `fleet:front-guard.service` of release 1.5.0
+/// The serialized names must not change. The service `fleet:front-guard.service`
 /// keeps running through an upgrade, and closes the front if it reads an unknown name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Rank {

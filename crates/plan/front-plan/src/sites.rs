@@ -234,7 +234,7 @@ impl Front {
         let input =
             serde_json::to_vec(&(&self.settings, &self.records.account, Vec::from_iter(sites)));
         let mut input = input.unwrap_or_default();
-        // leave out defaults, so that machines of earlier releases arrive at the same digest
+        // leave out defaults, so that machines of the previous release arrive at the same digest
         if !self.routing.is_empty() {
             input.extend(serde_json::to_vec(&self.routing).unwrap_or_default());
         }

@@ -20,8 +20,7 @@ use crate::{Front, Records};
 pub const SITES: &str = "site/";
 /// The name of the seal. It is written last, and arrives through the same watch as the sites.
 pub const SEAL: &str = "site/@seal";
-/// The name of the entry `Serves(false)` that exists while all sites are stopped. Earlier releases
-/// ignore it, whereas they would log a new kind of entry as malformed.
+/// The name of the entry `Serves(false)` that exists while all sites are stopped.
 const IDLE: &str = "site/@idle";
 const MACHINES: &str = "machine/";
 

@@ -28,7 +28,7 @@ mod state;
 mod tracked_unit;
 
 pub use goal::Goal;
-pub use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
+pub use moves::{MoveOutcome, goal_after_move, move_outcome};
 pub use phase::on_previous_machine;
 pub use reason::{Machine, Naming, Reason, Success, machine_count};
 pub use rollout::{FollowedRollout, RolloutEvent};

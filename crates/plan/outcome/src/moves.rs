@@ -3,8 +3,6 @@
 //! A machine that does not run a unit may have it for milliseconds. The leader's record of that
 //! attempt lasts, so the outcome is the same whether or not a client has seen the unit there.
 
-use std::collections::BTreeSet;
-
 use api_types::v2::{FailedAttempt, UnitStatus};
 use model::{Activity, DesiredState, Ending};
 
@@ -40,28 +38,6 @@ pub fn move_outcome(
         _ if before.machine_id == machine_id => outcome_on_its_machine(status),
         _ => outcome_on_new_machine(status),
     }
-}
-
-/// The outcome for a unit that leaves one of the `drained` machines for whichever the leader chooses.
-/// `None` while it is on its way, or still runs on a drained machine.
-pub fn drain_outcome(status: &UnitStatus, drained: &BTreeSet<&str>) -> Option<MoveOutcome> {
-    if status.desired_state.known() < Some(DesiredState::Loaded) {
-        // another client has unloaded the unit
-        return Some(Ok(Success::of(status)));
-    }
-    if status.rescheduling || drained.contains(status.machine_id.as_str()) {
-        return None;
-    }
-    // the ID is empty while the unit has no machine
-    let outcome = match status.machine_id.as_str() {
-        "" if status.skipped => Ok(Success::of(status)),
-        "" if status.pending_reason.is_empty() || status.failed_attempts.is_empty() => return None,
-        "" => Err(Reason::Reported(status.pending_reason.clone())),
-        _ => outcome_on_new_machine(status)?,
-    };
-    let mut states = status.states.iter();
-    let has_left = states.all(|state| !drained.contains(state.machine_id.as_str()));
-    (has_left || outcome.is_err()).then_some(outcome)
 }
 
 fn attempt_on<'a>(status: &'a UnitStatus, machine_id: &str) -> Option<&'a FailedAttempt> {
@@ -177,30 +153,5 @@ mod tests {
             after(returned(2, CONDITION)),
             Some(Ok(Success::Skipped(..)))
         ));
-    }
-
-    #[test]
-    fn a_drain_reports_the_last_machine_that_the_leader_tries() {
-        let after = |status| drain_outcome(&status, &BTreeSet::from(["m1"]));
-        let rescheduling = UnitStatus {
-            rescheduling: true,
-            ..on("m2", Activity::Skipped)
-        };
-        assert_eq!(after(rescheduling), None);
-        assert!(matches!(
-            after(on("m3", Activity::Running)),
-            Some(Ok(Success::Reached(..)))
-        ));
-        let reason = "no machine fits: 1 machine is cordoned; 1 does not meet a condition";
-        let pending = UnitStatus {
-            machine_id: String::new(),
-            states: Vec::new(),
-            pending_reason: reason.to_owned(),
-            ..returned(1, CONDITION)
-        };
-        assert_eq!(
-            after(pending),
-            Some(Err(Reason::Reported(reason.to_owned())))
-        );
     }
 }

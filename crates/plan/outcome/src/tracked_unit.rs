@@ -202,8 +202,7 @@ impl TrackedUnit {
             Phase::Reached => (self.time_in_phase() >= self.settle_time).then_some(Ok(())),
             Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
             Phase::ProbablyReached if is_due_to_request => Some(self.check_exit()),
-            // wait before accepting a skip, because a server of an earlier release does not say
-            // whether the leader tries another machine
+            // wait before accepting a skip, because the leader may yet try another machine
             Phase::Skipped(_) if self.time_in_phase() >= report_delay => Some(Ok(())),
             Phase::Interrupted(problem) if self.time_in_phase() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))

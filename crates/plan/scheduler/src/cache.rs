@@ -233,23 +233,7 @@ impl Cache {
         // a machine that registers again needs its schedule confirmed, even if nothing else differs
         self.work.machines_to_confirm.insert(id.clone());
         self.update_departed(cluster, id);
-        let machine = self.snapshot.machines.find_or_add(id);
-        let previous_protocol = self.snapshot.machines[machine].network_protocol();
-        let (_, changed) = self.snapshot.update_machine(cluster, id);
-        let machines = &self.snapshot.machines;
-        let is_still_asked = || {
-            machines
-                .members()
-                .any(|other| machines[other].network_protocol() >= previous_protocol)
-        };
-        if machines[machine].network_protocol() < previous_protocol && !is_still_asked() {
-            // No member requires that network protocol any more, so machines of an earlier release
-            // may take units again.
-            self.work.machines.extend(self.snapshot.machines.members());
-            self.work
-                .reopened_machines
-                .extend(self.snapshot.machines.members());
-        }
+        let (machine, changed) = self.snapshot.update_machine(cluster, id);
         if changed {
             self.placements.unrank_machine(machine);
             self.work.machines.insert(machine);

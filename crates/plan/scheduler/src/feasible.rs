@@ -17,8 +17,8 @@
 //! Placed units must keep fulfilling rules 1, 3 and 4. The others apply to new placements only. Rule 6
 //! does not keep a unit from having a machine: it yields if no machine fulfils it.
 
-use model::requirements::{ADDRESS, FILES, Peer, QUADLET};
-use model::{FailedAttempt, MachineId, Refusal, Requirements, Resources, protocol};
+use model::requirements::Peer;
+use model::{FailedAttempt, MachineId, Refusal, Requirements, Resources};
 
 use crate::placements::Placements;
 use crate::snapshot::{MachineKey, Member, PatternKey, Snapshot, Unit, UnitKey};
@@ -66,20 +66,13 @@ impl<'a> View<'a> {
     }
 
     /// Whether the machine accepts the unit. A unit that is installed on the machine itself is
-    /// never replaced, a witness (a machine that only votes) takes only units with `MachineID=`,
-    /// and an earlier release would run a unit without its files.
+    /// never replaced, and a witness (a machine that only votes) takes only units with `MachineID=`.
     pub(crate) fn check_acceptance(
         self,
         unit: UnitKey,
         machine: MachineKey,
     ) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
-        let member = self.snapshot.machines[machine].member.as_ref();
-        if requirements.is_some_and(|requirements| requirements.files.is_some())
-            && member.is_some_and(|member| !member.protocols.include(protocol::FILES))
-        {
-            return Err(Refusal::UnsupportedOption(FILES));
-        }
         if self.snapshot.machines[machine].is_witness()
             && requirements.is_none_or(|requirements| requirements.machine_id.is_none())
         {
@@ -145,11 +138,6 @@ impl<'a> View<'a> {
         let member = machine.member.as_ref();
         if let Some(release) = member.and_then(|member| member.incompatible_release.as_ref()) {
             return Err(Refusal::IncompatibleRelease(release.clone()));
-        }
-        if member.is_some_and(|member| self.snapshot.machines.predates_network(member)) {
-            return Err(Refusal::NetworkBroken(
-                "its release would leave ports open; upgrade it".to_owned(),
-            ));
         }
         check_podman(requirements, member)?;
         check_addresses(requirements, member)?;
@@ -378,10 +366,7 @@ pub(crate) fn check_addresses(
     let Some(member) = member.filter(|_| !requirements.addresses.is_empty()) else {
         return Ok(());
     };
-    let Some(networks) = &member.networks else {
-        return Err(Refusal::UnsupportedOption(ADDRESS));
-    };
-    let disconnected = &member.disconnected_networks;
+    let (networks, disconnected) = (&member.networks, &member.disconnected_networks);
     let mut addresses = requirements.addresses.iter();
     addresses.try_for_each(|address| address.interface_in(networks, disconnected).map(drop))
 }
@@ -389,9 +374,6 @@ pub(crate) fn check_addresses(
 /// Checks that the machine's podman understands the unit's Quadlet.
 fn check_podman(requirements: &Requirements, member: Option<&Member>) -> Result<(), Refusal> {
     match requirements.podman.zip(member) {
-        Some((_, member)) if !member.protocols.include(protocol::QUADLETS) => {
-            Err(Refusal::UnsupportedOption(QUADLET))
-        }
         Some((required, member)) if member.podman.is_none_or(|version| version < required) => {
             Err(Refusal::NoPodman(required, member.podman))
         }

@@ -20,7 +20,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use model::address::address_service;
-use model::protocol::SUPERSEDED;
 use model::superseded::{Absence, Boot, Measure, SUPPORTED, Server, Servers, entry_name};
 use model::{Cluster, DesiredState, Machine, MachineId, Requirements, UnitState};
 use unitfile::UnitName;
@@ -51,10 +50,8 @@ pub fn supersede(cluster: &Cluster, now: Duration) -> Supersession {
         plan.entries
             .insert(name.clone(), stays.then(|| known.clone()));
     }
-    if cluster.machine_without(SUPERSEDED).is_none() {
-        plan.entries
-            .insert(SUPPORTED.to_owned(), Some(Absence::default()));
-    }
+    plan.entries
+        .insert(SUPPORTED.to_owned(), Some(Absence::default()));
     for (boot, servers) in &cluster.servers {
         let name = entry_name(boot);
         let known = cluster.superseded.get(&name).filter(|it| !it.has_ended);

@@ -7,9 +7,8 @@
 
 use std::collections::BTreeSet;
 
-use model::requirements::VOLUME_MODE;
 use model::volume::{VolumeMode, VolumeName, VolumeRecord, VolumeRefusal, Volumes};
-use model::{MachineId, Refusal, protocol};
+use model::{MachineId, Refusal};
 
 use crate::feasible::View;
 use crate::score::Failures;
@@ -199,7 +198,7 @@ impl View<'_> {
             }
         }
         self.check_transfers(unit, machine)?;
-        self.check_volume_support(unit, machine)?;
+        self.check_btrfs(unit, machine)?;
         self.check_arrival(unit, machine, companions)?;
         let is_apart = |&other: &UnitKey| {
             self.placements
@@ -240,20 +239,13 @@ impl View<'_> {
         Ok(())
     }
 
-    fn check_volume_support(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+    fn check_btrfs(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let volumes = self.snapshot.managed_volumes(unit);
         let modes = volumes.map(|(name, _)| self.snapshot.mode_of(name));
         let Some(mode) = VolumeMode::strongest(modes) else {
             return Ok(());
         };
         let machine = &self.snapshot.machines[machine];
-        if machine
-            .member
-            .iter()
-            .any(|member| !member.protocols.include(protocol::VOLUMES))
-        {
-            return Err(Refusal::UnsupportedOption(VOLUME_MODE));
-        }
         if mode.is_replicated() && !self.snapshot.volumes.records.can_replicate(&machine.id) {
             return refuse(VolumeRefusal::NoBtrfs);
         }
@@ -269,11 +261,6 @@ impl View<'_> {
     pub(crate) fn check_transfers(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let snapshot = self.snapshot;
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
-        let member = snapshot.machines[machine].member.as_ref();
-        // Whether the machine would delay the unit's start until the data has arrived. A release
-        // without `SHARED_VOLUMES` does that only for a manager.
-        let would_wait = snapshot.volumes.managed_units.contains(&unit)
-            || member.is_some_and(|member| member.protocols.include(protocol::SHARED_VOLUMES));
         for (volume, _) in snapshot.managed_volumes(unit) {
             let record = snapshot.volumes.records.managed(volume);
             let Some(record) = record.filter(|record| record.machine != *id || record.lost) else {
@@ -285,9 +272,6 @@ impl View<'_> {
             if record.machine == *id && !has_successor {
                 // this machine has lost the data; the unit waits here, where it may reappear
                 continue;
-            }
-            if !would_wait {
-                return refuse(VolumeRefusal::CannotFollow(name.clone(), volume));
             }
             if snapshot.can_send(record, mode) {
                 if let Some(failure) = record.failures.get(id) {

@@ -41,8 +41,8 @@ pub(crate) struct Judge {
     header: HeaderWarnings,
     /// Whether the request changes nothing, so that no warning refuses it.
     is_dry_run: bool,
-    /// The version of the client, if that is fleetctl.
-    pub(crate) fleetctl: Option<String>,
+    /// Whether the client is fleetctl.
+    pub(crate) is_fleetctl: bool,
 }
 
 impl Judge {
@@ -200,9 +200,7 @@ impl FromRequestParts<Arc<Api>> for Judge {
             reach,
             header,
             is_dry_run: false,
-            fleetctl: values(USER_AGENT)
-                .find_map(|agent| agent.strip_prefix("fleetctl/"))
-                .map(str::to_owned),
+            is_fleetctl: values(USER_AGENT).any(|agent| agent.starts_with("fleetctl/")),
         })
     }
 }

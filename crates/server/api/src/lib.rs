@@ -24,7 +24,6 @@ mod page_cache;
 mod page_token;
 mod query;
 mod reach;
-mod releases;
 mod request;
 mod request_limits;
 mod response;

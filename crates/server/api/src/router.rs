@@ -7,7 +7,7 @@ use std::time::Instant;
 use api_types::v2::Role;
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{MethodRouter, any, get};
@@ -22,12 +22,6 @@ use super::{Api, health, metrics, reach, request_limits, unread_body, web_page};
 
 /// The `Server` header of every response.
 const SERVER: HeaderValue = HeaderValue::from_static(concat!("fleetd/", env!("CARGO_PKG_VERSION")));
-
-/// Paths that were renamed, with their present names.
-const RENAMED: [(&str, &str); 2] = [
-    ("/fleet/v2/away", "/fleet/v2/lost-machines"),
-    ("/fleet/v2/what-if", "/fleet/v2/simulate"),
-];
 
 type Routes = Router<Arc<Api>>;
 type MethodRoutes = MethodRouter<Arc<Api>>;
@@ -65,28 +59,13 @@ pub(super) fn routes(api: Arc<Api>) -> Router {
         .route("/livez", get(health::live))
         .route("/readyz", get(health::ready))
         .route("/", refuse(StatusCode::METHOD_NOT_ALLOWED, ""))
-        .fallback(|uri: Uri| async move { not_found(uri.path()) })
+        .fallback(|| async { ApiError::not_found("") })
         .layer(middleware::from_fn(request_limits::limit))
         .layer(middleware::from_fn_with_state(
             (api.clone(), Arc::new(access)),
             handle,
         ))
         .with_state(api)
-}
-
-/// Answers for a path without a route. Paths that were renamed before the release 1.0.0 name the new one.
-fn not_found(path: &str) -> ApiError {
-    let renamed = RENAMED.iter().find_map(|(earlier, present)| {
-        let rest = path.strip_prefix(earlier)?;
-        (rest.is_empty() || rest.starts_with('/')).then(|| format!("{present}{rest}"))
-    });
-    match renamed {
-        Some(present) => ApiError::new(
-            StatusCode::GONE,
-            format!("{path} was renamed: use {present}"),
-        ),
-        None => ApiError::not_found(""),
-    }
 }
 
 /// Adds routes to the router, and their roles to `access`.

@@ -251,7 +251,7 @@ fn v2() -> Vec<Route> {
         DELETE "/operations/{name}" Operator Filtered => v2::operations::cancel as cancel_operation;
 
         /// the latest `protocol` of this daemon, the `clusterProtocol` that all machines support, and the machine to upgrade first
-        GET "/capabilities" Viewer Open => crate::releases::get as get_capabilities;
+        GET "/capabilities" Viewer Open => v2::capabilities::get as get_capabilities;
         /// all machines with their hostnames, versions, architectures, cordons and instability, also members that are off
         GET "/machines" Viewer Open => v2::machines::list as list_machines;
         /// the machine's capacity, its units, and those that a drain leaves there

@@ -26,8 +26,7 @@ pub(crate) use order::{OrderPlan, OrderRequest};
 pub(crate) use rollout::{RolloutChange, RolloutRequest, paused, split_updates};
 pub(crate) use unit_request::{UnitChange, UnitRequest};
 pub(crate) use unit_write::{
-    check_credentials, check_job, check_machine, check_start, leaves_job_unchanged, shutdown_event,
-    unit_write,
+    check_credentials, check_job, check_machine, leaves_job_unchanged, shutdown_event, unit_write,
 };
 
 /// How the units of a request are written.

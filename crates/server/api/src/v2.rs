@@ -1,6 +1,7 @@
 //! Handlers of `/fleet/v2`, which fleet 1.0 does not have. `api_types::v2` describes the API.
 
 pub(super) mod build;
+pub(super) mod capabilities;
 pub(super) mod check;
 pub(super) mod cluster;
 pub(super) mod contents;

@@ -6,11 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_types::v2::Unsupported;
 use axum::http::StatusCode;
 use model::boot_order::{self, Transition};
-use model::protocol::{LARGE_ROLLOUTS, START_AGAIN};
-use model::rollout::MAX_LISTED_TARGETS;
 use model::{DesiredState, Event, MachineId, Rollout};
 use records::{RecordKind, StoredRollout, UnitEvents, UnitSnapshot, UnitWrite, WriteOutcome};
 use unitfile::{Hash, UnitName};
@@ -20,7 +17,7 @@ use super::error::ApiError;
 use super::rules::{
     ChangedUnit, IndexedChange, RequestError, RolloutChange, RolloutRequest, UnitChange,
     UnitRequest, WriteMode, check_addresses, check_credentials, check_job, check_machine,
-    check_start, leaves_job_unchanged, shutdown_event, split_updates, unit_write,
+    leaves_job_unchanged, shutdown_event, split_updates, unit_write,
 };
 use super::worker;
 use crate::clock;
@@ -89,7 +86,7 @@ impl Api {
         };
         let snapshot = self.read_units(&names).await?;
         let decided = self
-            .decide_and_check(requests, batch, &snapshot, mode, results)
+            .decide_and_check(requests, batch, &snapshot, results)
             .await?;
         let changes = self
             .check_resources(requests, decided, &snapshot, results)
@@ -125,11 +122,9 @@ impl Api {
         requests: &Arc<[UnitRequest]>,
         batch: &[usize],
         snapshot: &UnitSnapshot,
-        mode: &WriteMode,
         results: &mut [Option<UnitResult>],
     ) -> Result<Vec<IndexedChange>, ApiError> {
         let members = self.members_for(requests).await?;
-        let earlier_release = self.earlier_release(mode).await?;
         let decided = decide(requests, batch, snapshot).await?;
         let started = decided.iter().filter(|(_, change)| {
             matches!(change, Ok(UnitChange::SetState(_, DesiredState::Launched)))
@@ -142,8 +137,6 @@ impl Api {
             let checked = change.and_then(|change| {
                 if is_new {
                     check_machine(&requests[i], &change, &members)?;
-                } else if let Some(cause) = &earlier_release {
-                    check_start(&requests[i].name, &snapshot.cluster, cause)?;
                 }
                 let name = &requests[i].name;
                 check_job(name, &change, withdrawn_jobs.get(name))?;
@@ -274,7 +267,7 @@ impl Api {
             let id = uuid::Uuid::new_v4().simple().to_string().into();
             let rollout = previous.rollout.as_ref();
             let request = RolloutRequest::new(id, author, now, &changes, snapshot, rollout);
-            let request = match self.check_large_rollout(request).await? {
+            let request = match request {
                 Ok(request) => request,
                 Err(error) => {
                     let refused = changes.iter();
@@ -300,21 +293,6 @@ impl Api {
             }
         }
         Ok(outcomes)
-    }
-
-    /// Refuses a rollout that a machine of an earlier release could not read.
-    async fn check_large_rollout<'a>(
-        &self,
-        request: Result<RolloutRequest<'a>, RequestError>,
-    ) -> Result<Result<RolloutRequest<'a>, RequestError>, ApiError> {
-        if !request.as_ref().is_ok_and(RolloutRequest::is_large) {
-            return Ok(request);
-        }
-        let feature = format!("a rollout of more than {MAX_LISTED_TARGETS} units and machines");
-        let required = self.capabilities().await?.require(LARGE_ROLLOUTS, &feature);
-        Ok(required
-            .map_err(|unsupported| RequestError::TooLarge(unsupported.0))
-            .and(request))
     }
 
     /// Writes the records of units, with events about those that are written.
@@ -397,15 +375,6 @@ impl Api {
             .filter(|(_, outcome)| matches!(outcome, WriteOutcome::Written(_)));
         statuses.extend(written.map(|(status, _)| status));
         Ok(statuses)
-    }
-
-    /// Returns why the cluster cannot start launched units again, if the requests ask for that.
-    async fn earlier_release(&self, mode: &WriteMode) -> Result<Option<Unsupported>, ApiError> {
-        if !mode.start {
-            return Ok(None);
-        }
-        let cluster = self.capabilities().await?;
-        Ok(cluster.require(START_AGAIN, "a second start").err())
     }
 
     /// Returns the members of the cluster if one of the requests names a machine.

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use front_plan::table::{self, DerivedTable, Entry, SEAL, SITES, Table};
 use front_plan::{Front, Records};
-use model::protocol::FRONT_TABLE;
 use model::{ChangeSet, MachineId};
 use records::{Mirror, Registry};
 use tokio::sync::watch;
@@ -31,8 +30,8 @@ pub(crate) enum Source {
         /// Watches the sites and the seal, or only the seal if the machine runs no front.
         sites: TableWatch,
     },
-    /// The leader hangs or is missing. `table` watches only
-    /// the seal, to notice when the table is current again.
+    /// The leader hangs or is missing. `table` watches only the seal, to notice when the table is
+    /// current again.
     Fallback { derived: Derived, table: TableWatch },
 }
 
@@ -131,15 +130,10 @@ impl Source {
         }
     }
 
-    /// Returns the table that this machine has to write. It is empty unless this machine leads and
-    /// the releases of all machines can read it.
+    /// Returns the table that this machine has to write. It is empty unless this machine leads.
     pub(crate) fn table_to_write(&self) -> Table {
         match self {
-            Source::Leader(Derived { mirror, table, .. })
-                if mirror.cluster().machine_without(FRONT_TABLE).is_none() =>
-            {
-                table.entries().clone()
-            }
+            Source::Leader(derived) => derived.table.entries().clone(),
             _ => Table::default(),
         }
     }

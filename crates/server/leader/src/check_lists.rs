@@ -39,18 +39,16 @@ impl CheckLists {
             diagnosis::shared_checks(cluster),
             cluster.checks.get(&Checker::All),
         );
-        if wanted.as_ref() == present {
+        if Some(&wanted) == present {
             self.exact_at = now;
             return Changes::new();
         }
-        let is_covered = wanted
-            .as_ref()
-            .zip(present)
-            .is_some_and(|(wanted, present)| wanted.subjects.is_subset(&present.subjects));
+        let is_covered =
+            present.is_some_and(|present| wanted.subjects.is_subset(&present.subjects));
         if is_covered && now < self.exact_at + KEEP_UNUSED {
             return Changes::new();
         }
-        Changes::from([(Checker::All, wanted)])
+        Changes::from([(Checker::All, Some(wanted))])
     }
 
     /// The changes to the lists of single machines, if an update is due.

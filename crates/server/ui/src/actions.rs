@@ -6,7 +6,6 @@ pub(crate) mod cancel;
 mod desired_state;
 pub(crate) mod machine;
 pub(crate) mod promote;
-mod restart;
 pub(crate) mod scale;
 pub(crate) mod set;
 pub(crate) mod unit;
@@ -105,11 +104,8 @@ fn check_role(visit: &Visit) -> Result<()> {
 
 /// Shows the warnings that the server would give.
 async fn warnings(visit: &Visit, changes: &Proposal) -> Result<Markup> {
-    let found = visit.client.warnings(changes).if_supported().await?;
-    let named = found
-        .iter()
-        .flatten()
-        .filter(|warning| warning.kind.is_some());
+    let found = visit.client.warnings(changes).await?;
+    let named = found.iter().filter(|warning| warning.kind.is_some());
     Ok(html! { @for warning in named { p.notice.warning { (warning.line) } } })
 }
 

@@ -64,7 +64,7 @@ pub(super) fn draw(rng: &mut Rng, number: u64, release: Version) -> String {
         (it.is(Property::Places) && it.default.is_empty()) || it.name == PODMAN_VERSION
     };
     let mut options = OPTIONS.to_vec();
-    options.retain(|it| *it.since.to_string() <= *release.number && !it.is(Property::Generated));
+    options.retain(|it| !it.is(Property::Generated));
     options.retain(|it| verb != "load" || !may_wait(it));
     for _ in 0..rng.range(2..=5) {
         let option = rng.pick(&options);

@@ -256,13 +256,13 @@ async fn send(
         .files
         .iter()
         .any(|file| file.text.iter().any(|text| text.contains("Domain")));
-    let submission = Submission::new(client, request).await?;
+    let submission = Submission::new(client, request);
     if options.dry_run {
         let plan = submission.preview(set).await?;
         return deployment::report_dry_run(client, reported.insert(plan)).await;
     }
     if warnings::policy().strict || warnings::is_refused() {
-        // check the warnings of a dry run first, because a server before 1.4.0 ignores `--strict`
+        // check the warnings of a dry run first, so that they count together with those of fleetctl
         let plan = submission.preview(set).await;
         if let Err(error) = plan.and_then(|plan| Ok(warnings::check(&plan.warnings)?)) {
             let _ = client.note_refusal(set).await;

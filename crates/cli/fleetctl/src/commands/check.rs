@@ -196,8 +196,7 @@ async fn is_accepted(
 }
 
 async fn preview(client: &Client, set: &str, request: &ApplyRequest) -> anyhow::Result<Plan> {
-    let submission = Submission::new(client, request.clone()).await?;
-    submission.preview(set).await
+    Submission::new(client, request.clone()).preview(set).await
 }
 
 /// The credentials that units name, and that neither their directory nor the cluster has.

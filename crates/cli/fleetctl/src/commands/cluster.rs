@@ -51,8 +51,6 @@ pub(crate) enum ClusterCommand {
     Init(init::Options),
     Join(join::Options),
     Token(token::Options),
-    // scripts may abbreviate it so
-    #[command(aliases = ["s", "st"])]
     Status(status::Options),
     Network(network::Options),
     Front(front::Options),
@@ -61,8 +59,6 @@ pub(crate) enum ClusterCommand {
     Check(check::Options),
     Prefer(prefer::Options),
     Remove(remove::Options),
-    // scripts may abbreviate it so
-    #[command(alias = "u")]
     User(user::Options),
     ReplaceCa(replace_ca::Options),
     Backup(backup::Options),

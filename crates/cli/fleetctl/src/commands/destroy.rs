@@ -88,7 +88,7 @@ async fn destroy_set(client: &Client, set: &str, blocking: &Blocking) -> anyhow:
         message: "destroy".to_owned(),
         ..ApplyRequest::default()
     };
-    let submission = Submission::new(client, nothing).await?;
+    let submission = Submission::new(client, nothing);
     let succeeded = submission.apply(set, blocking).await?;
     if succeeded && !blocking.no_block {
         client.delete_set(set).await.with_context(failed)?;

@@ -13,9 +13,7 @@ use tokio::time::timeout;
 
 use super::cordon::Reason;
 use super::exit_code;
-use crate::USAGE_ERROR;
 use crate::args::values;
-use crate::earlier_release::relocation::until_drained;
 use crate::machines::{MachineArguments, MachineRef, Machines, report_failure, select_all};
 use crate::wait::until_operation_ends;
 
@@ -58,16 +56,6 @@ Examples:
   fleetctl drain 113f16a7 --max 10 --deadline 10min";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    if options.no_block && options.deadline.is_some() {
-        let capabilities = client.capabilities().await.context("Unable to drain")?;
-        if !capabilities.has(model::protocol::OPERATIONS) {
-            output::eprint(
-                "Error: --deadline needs the command to keep running until all machines run fleetd \
-                 1.3.0; drop --no-block",
-            );
-            return Ok(ExitCode::from(USAGE_ERROR));
-        }
-    }
     let selection = select_all(client, &options.given.machines, "drain", Machines::live).await?;
     let mut succeeded = selection.complete;
     let mut drains = Vec::new();
@@ -104,7 +92,7 @@ async fn wait_for_all(
     drains: &[Drain],
     deadline: Option<Duration>,
 ) -> anyhow::Result<bool> {
-    let mut all = try_join_all(drains.iter().map(|drain| drain.wait(client, deadline)));
+    let mut all = try_join_all(drains.iter().map(|drain| drain.wait(client)));
     // this timeout only announces the deadline; the drains continue
     let outcomes = match timeout(deadline.unwrap_or(Duration::MAX), &mut all).await {
         Ok(outcomes) => outcomes,
@@ -144,11 +132,7 @@ async fn wait_for_all(
 /// A machine that is being drained.
 struct Drain {
     machine: MachineRef,
-    /// The units of the machine when the drain started.
-    units: Vec<String>,
-    /// `None` if the cluster is too old to record a drain as an operation. The command then follows
-    /// `units` itself.
-    operation: Option<Operation>,
+    operation: Operation,
 }
 
 impl Drain {
@@ -158,7 +142,6 @@ impl Drain {
         options: &Options,
     ) -> anyhow::Result<Self> {
         let failed = || format!("Unable to drain {machine}");
-        // list the units first: some may move as soon as the drain starts
         let before = client.machine(&machine.id).await.with_context(failed)?;
         let cordon = Cordon {
             reason: options.reason.or_previous(before.cordon.as_ref()),
@@ -169,31 +152,16 @@ impl Drain {
             grace: before.cordon.map_or(0, |cordon| cordon.grace),
         };
         let operation = client
-            .cordon(&machine.id, &cordon)
+            .drain(&machine.id, &cordon)
             .await
             .with_context(failed)?;
-        Ok(Drain {
-            machine,
-            units: before.units,
-            operation,
-        })
+        Ok(Drain { machine, operation })
     }
 
     /// Reports each unit. Returns whether all of them run on other machines.
-    async fn wait(&self, client: &Client, deadline: Option<Duration>) -> anyhow::Result<bool> {
-        match self.operation.clone() {
-            Some(operation) => Ok(until_operation_ends(client, operation, None, output::print)
-                .await?
-                .has_succeeded()),
-            None => {
-                until_drained(
-                    client,
-                    &self.machine.id,
-                    self.units.iter().cloned().collect(),
-                    deadline,
-                )
-                .await
-            }
-        }
+    async fn wait(&self, client: &Client) -> anyhow::Result<bool> {
+        let ended =
+            until_operation_ends(client, self.operation.clone(), None, output::print).await?;
+        Ok(ended.has_succeeded())
     }
 }

@@ -11,7 +11,6 @@ use api_types::v1;
 use api_types::v2::JournalRequest;
 use clap::Args;
 use client::{Client, JournalItem, Watch};
-use model::protocol::JOURNAL_FILTERS;
 use terminal::{format, output};
 use unitfile::UnitName;
 
@@ -147,11 +146,6 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         }
         Err(error) => return Err(error).context("Unable to read the journal"),
     };
-    // a server of an earlier release ignores the filter, so fail instead of printing all entries
-    if has_filter {
-        let capabilities = client.capabilities().await?;
-        capabilities.require(JOURNAL_FILTERS, "--grep or --priority")?;
-    }
     let stopped_unit = stopped_unit.filter(|_| !has_filter);
     let mut printer = Printer::new(options, last_lines(options), several_units);
     let is_complete = print(&mut stream, &mut printer, stopped_unit.as_deref()).await?;

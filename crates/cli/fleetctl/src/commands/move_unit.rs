@@ -13,7 +13,6 @@ use outcome::Success;
 use terminal::{output, warnings};
 use tokio::time::sleep;
 
-use crate::earlier_release::relocation::until_moved;
 use crate::machines;
 use crate::similar_units::unit_not_found;
 use crate::unit_argument::wider::find_only_copy;
@@ -87,11 +86,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if let Some(Ok(present)) = outcome::move_outcome(&before.status, &before.status, &machine.id) {
         return report(&unit, &present);
     }
-    let Some(operation) = request().await? else {
-        // an earlier release records no operation, so fleetctl follows the unit's status
-        let moved = until_moved(client, &before.status, &machine.id).await?;
-        return report(&unit, &moved);
-    };
+    let operation = request().await?;
     let ended = until_operation_ends(client, operation, None, output::print).await?;
     crate::problems::check_endpoints(client, std::slice::from_ref(&unit)).await;
     let has_succeeded = ended

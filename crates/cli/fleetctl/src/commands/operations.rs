@@ -126,8 +126,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     ))
 }
 
-/// Accepts the number or the name of an operation. While a machine runs 1.3.0, operations have no
-/// numbers, and are named after their subjects.
+/// Accepts the number of an operation, or the subject of a `scale` or `rebalance`.
 fn parse_name(text: &str) -> Result<String, &'static str> {
     text.contains(char::is_alphanumeric)
         .then(|| text.to_owned())

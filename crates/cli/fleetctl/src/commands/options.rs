@@ -27,7 +27,6 @@ pub(crate) fn run(options: &Options) -> ExitCode {
             row("Examples:", &option.syntax.examples.join("; ")),
             row("Default:", option.default),
             row("A change:", option.effect_of_change()),
-            row("Since:", &option.since.to_string()),
         ],
     };
     rows.retain(|row| !row[1].is_empty());

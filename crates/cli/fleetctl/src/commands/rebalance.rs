@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use api_types::v2::{Proposal, Rebalance, Rebalancing};
 use clap::Args;
 use client::Client;
@@ -12,7 +12,6 @@ use terminal::{output, table, warnings};
 
 use super::exit_code;
 use crate::args::OutputFormat;
-use crate::earlier_release;
 use crate::interruption::{self, Interruption};
 use crate::wait::until_operation_ends;
 
@@ -58,7 +57,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if options.apply {
         return apply(client, options).await;
     }
-    plan(client, options).await?;
+    let plan = client.rebalance(options.max_moves).await;
+    print_plan(
+        client,
+        &plan.context("Unable to plan a rebalance")?,
+        options,
+    )
+    .await?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -75,7 +80,7 @@ async fn apply(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let mut interruption = Interruption::catch()?;
     let begun = client.begin_rebalance(options.max_moves).await;
     let begun = begun.context("Unable to rebalance")?;
-    let is_own = begun.as_ref().is_some_and(|begun| !begun.joined);
+    let is_own = !begun.joined;
     tokio::select! {
         succeeded = complete_moves(client, begun, options) => Ok(exit_code(succeeded?)),
         signal = interruption.next() => {
@@ -89,31 +94,20 @@ async fn apply(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
 
 async fn cancel(client: &Client, print: fn(&str)) -> anyhow::Result<()> {
     let cancelled = client.cancel_operation(REBALANCE).await;
-    let cancelled = cancelled.context("Unable to cancel the rebalance")?;
-    cancelled.context("Unable to cancel the rebalance: the server needs fleetd 1.3.0")?;
+    cancelled.context("Unable to cancel the rebalance")?;
     print("Rebalance cancelled");
     Ok(())
 }
 
-/// Waits for the leader's moves, and returns whether all succeeded. `begun` is `None` if a fleetd
-/// is older than 1.3.0; fleetctl then makes the moves itself.
+/// Waits for the leader's moves, and returns whether all succeeded.
 async fn complete_moves(
     client: &Client,
-    begun: Option<Rebalancing>,
+    begun: Rebalancing,
     options: &Options,
 ) -> anyhow::Result<bool> {
     let print: fn(&str) = match options.output {
         OutputFormat::Json => output::eprint,
         OutputFormat::Text => output::print,
-    };
-    let Some(begun) = begun else {
-        ensure!(
-            !options.no_block,
-            "Unable to rebalance: --no-block needs fleetd 1.3.0 on all machines"
-        );
-        let moves = plan(client, options).await?.moves;
-        earlier_release::relocation::rebalance(client, &moves, print).await?;
-        return Ok(true);
     };
     let continues = "The rebalance continues; \"fleetctl rebalance --cancel\" ends it";
     print_plan(client, &begun.plan, options)
@@ -128,14 +122,6 @@ async fn complete_moves(
     }
     let outcome = until_operation_ends(client, begun.operation, None, print).await;
     Ok(outcome.context(continues)?.has_succeeded())
-}
-
-/// Requests a plan, and prints it.
-async fn plan(client: &Client, options: &Options) -> anyhow::Result<Rebalance> {
-    let plan = client.rebalance(options.max_moves).await;
-    let plan = plan.context("Unable to plan a rebalance")?;
-    print_plan(client, &plan, options).await?;
-    Ok(plan)
 }
 
 async fn print_plan(client: &Client, plan: &Rebalance, options: &Options) -> anyhow::Result<()> {

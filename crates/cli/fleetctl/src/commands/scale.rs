@@ -15,7 +15,6 @@ use unitfile::UnitName;
 
 use super::exit_code;
 use crate::args::Blocking;
-use crate::earlier_release;
 use crate::unit_argument::wider::find_service;
 use crate::wait::{Goal, request_refused, until_operation_ends, wait_limit};
 
@@ -85,12 +84,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         ClientError::Api { code: 409, .. } => anyhow::Error::new(error),
         error => anyhow::Error::new(error).context(format!("Unable to scale {template}")),
     })?;
-    let (succeeded, instances_in_file) = match scaled {
-        Some(scaled) => (follow(client, &scaled, options).await?, scaled.instances),
-        // the cluster is too old for this operation, so fleetctl changes the instances itself
-        None => earlier_release::operations::scale(client, &template, *count, blocking).await?,
-    };
-    if let Some(instances) = instances_in_file.filter(|instances| instances != count) {
+    let succeeded = follow(client, &scaled, options).await?;
+    if let Some(instances) = scaled.instances.filter(|instances| instances != count) {
         output::eprint(&format!(
             "{template} has Instances={instances}: the next \"fleetctl apply\" returns to this number"
         ));

@@ -6,22 +6,20 @@ use anyhow::Context;
 use api_types::v2::{Plan, UndoRequest, UnitUndo, UnitUndoRequest};
 use clap::Args;
 use client::{Client, ClientError};
-use model::protocol::DATA_STEPS;
 use model::text::shell_word;
 use serde::Serialize;
 use terminal::{output, warnings};
-use unit_directory::UndoError;
 use unitfile::UnitName;
 
 use super::exit_code;
 use super::history::{Found, Subject, submitted};
 use crate::args::{Blocking, OutputFormat};
+use crate::deployment;
 use crate::json_result::JsonResult;
 use crate::problems;
 use crate::similar_units::unit_not_found;
 use crate::submission::with_latest_state;
-use crate::unit_changes::{follow_replacements, replace_files};
-use crate::{deployment, earlier_release};
+use crate::unit_changes::follow_replacements;
 
 /// Return a set to an earlier deployment, or units to an earlier version
 #[derive(Debug, Args)]
@@ -131,12 +129,8 @@ async fn undo_set(
         with_data: options.with_data,
     };
     let failed = || format!("Unable to undo {set}");
-    let cluster = client.capabilities().await.with_context(failed)?;
-    if !cluster.has(DATA_STEPS) {
-        earlier_release::sets::check_undo(&request, cluster).with_context(failed)?;
-    }
     if warnings::policy().strict && !options.dry_run {
-        // check the warnings of a dry run first, because a server before 1.4.0 ignores `--strict`
+        // check the warnings of a dry run first, so that they count together with those of fleetctl
         let dry_run = UndoRequest {
             dry_run: true,
             ..request.clone()
@@ -192,17 +186,8 @@ async fn undo_unit(
             warnings::check(&undo.warnings)?;
         }
     }
-    // with an earlier server, fleetctl plans the undo itself, and gets the `files` to send
-    let (undo, files) = match client.undo_unit(name.as_str(), &request).await {
-        Ok(undo) => (undo, None),
-        Err(error) if error.is_unsupported() => {
-            match earlier_release::undo::plan(client, &name, &request).await? {
-                Err(UndoError::NoSuchUnit) => {
-                    return Err(unit_not_found(client, &argument).await);
-                }
-                planned => planned.map(|plan| (plan.response, Some(plan.files)))?,
-            }
-        }
+    let undo = match client.undo_unit(name.as_str(), &request).await {
+        Ok(undo) => undo,
         Err(ClientError::Api { code: 404, .. }) => {
             return Err(unit_not_found(client, &argument).await);
         }
@@ -212,12 +197,9 @@ async fn undo_unit(
     };
     announce(&name, &undo);
     *answer = Some(Answer::Unit(undo.clone().into()));
-    let is_complete = match files {
-        // the last change has failed and was rolled back, so there is nothing to undo
-        _ if undo.withdrawn => true,
-        Some(files) => replace_files(client, files, &options.blocking).await?,
-        None => follow_replacements(client, undo.units, &options.blocking).await?,
-    };
+    // after a change that has failed and was rolled back, there is nothing to undo
+    let is_complete =
+        undo.withdrawn || follow_replacements(client, undo.units, &options.blocking).await?;
     Ok(exit_code(is_complete))
 }
 

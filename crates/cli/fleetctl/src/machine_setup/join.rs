@@ -131,7 +131,7 @@ async fn reconnect(
             }) => return Ok(false),
             Err(error) => return Err(explain(error, slice::from_ref(member))),
         }
-        // an earlier fleetd does not serve the list of accepted certificates
+        // after a failure, the machine keeps the list of accepted certificates that it has
         if let Ok(list) = client.access_list().await {
             machine.save_access_list(&list)?;
         }

@@ -1,6 +1,6 @@
 //! Every command acts on the cluster that was named, or refuses before it changes anything.
 //!
-//! The commands come from `tests/command-lines`, which `cli/releases.rs` keeps equal to their
+//! The commands come from `tests/command-lines`, which `cli/previous_release.rs` keeps equal to their
 //! definition. Each runs on a member of another cluster.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -79,7 +79,6 @@ impl DirectoryFiles {
                         .or_default()
                         .push(name.clone());
                 }
-                trees.keep_stored(client, &root.join(&parent), &file).await;
                 let tree = match (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file))
                 {
                     Some(Ok(tree)) => {

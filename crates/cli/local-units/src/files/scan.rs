@@ -119,7 +119,7 @@ pub(super) fn scan(
     }
     // replace Python's compiled modules with copies that stay valid on the machines
     let is_build_context = *context != BuildContext::default();
-    if !is_build_context && !summaries.keeps_modules {
+    if !is_build_context {
         summaries.adapt_modules(&mut listing.files)?;
     }
     summaries.read(&listing.files)?;

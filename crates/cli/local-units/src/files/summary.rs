@@ -69,8 +69,6 @@ pub(super) struct Summaries {
     known: HashMap<OsString, Summary>,
     /// The copies that travel in place of compiled modules.
     pub(super) modules: HashMap<PathBuf, Arc<TempPath>>,
-    /// Whether compiled modules travel as they are.
-    pub(super) keeps_modules: bool,
 }
 
 impl Summaries {

@@ -8,7 +8,6 @@ use anyhow::{Context, Result, bail, ensure};
 use api_types::warning::WarningKind;
 use client::{Client, ClientError, TransferError};
 use model::content::Digest;
-use model::protocol::BUILDS;
 use quadlet::{Quadlet, SentImage};
 use terminal::format::short_id;
 use terminal::{output, warnings};
@@ -141,17 +140,11 @@ impl<'a> Sender<'a> {
         let foreign = possible
             .iter()
             .find(|it| !can_run(&it.architecture, std::env::consts::ARCH));
-        let can_delegate = async || {
-            let capabilities = self.client.capabilities().await;
-            capabilities.is_ok_and(|it| it.require(BUILDS, "").is_ok())
-        };
         let is_remote = match Location::of(&quadlet.file)? {
             Location::Here => false,
             Location::Cluster => true,
-            Location::Auto if foreign.is_some() && can_delegate().await => true,
-            Location::Auto | Location::Unspecified => {
-                !Engine::is_usable(program).await && can_delegate().await
-            }
+            Location::Auto if foreign.is_some() => true,
+            Location::Auto | Location::Unspecified => !Engine::is_usable(program).await,
         };
         output::eprint(&format!("Building {}", request.image));
         if !is_remote {
@@ -164,7 +157,8 @@ impl<'a> Sender<'a> {
                 log: None,
             };
             self.secrets.extend(request.secrets.clone());
-            os::program::find(program).context("a machine can build in its place only if all run 1.7.0 or later, and On= allows it")?;
+            os::program::find(program)
+                .context("a machine can build in its place only if On= allows it")?;
             return engine.build(&request, &context).await;
         }
         warnings::apply_cluster_policy(self.client).await;

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use api_types::v2::{MissingContent, Upload};
 use model::content::{Content, Digest, Hasher, MAX_PART, PART_HEADER};
 use model::limits::REQUEST_BODY;
-use model::protocol::FILES;
 use tokio::time::Instant;
 
 use super::{Retry, TransferError};
@@ -111,7 +110,7 @@ where
     async fn step(&mut self) -> Result<bool, TransferError> {
         let Content { digest, size } = self.content;
         let request = self.client.put(&format!("/contents/{digest}?size={size}"));
-        let upload = request.since(FILES).slow().await?;
+        let upload = request.slow().await?;
         self.retry.has_begun = true;
         match upload {
             Upload::Complete => return Ok(true),

@@ -1,7 +1,6 @@
 //! Requests about alarms.
 
 use api_types::v2::{AlarmStatus, AlarmTarget};
-use model::protocol::VAULT;
 
 use crate::{Client, Request};
 
@@ -10,19 +9,18 @@ const PATH: &str = "/cluster/alarms";
 impl Client {
     /// Describes the alarms.
     pub fn alarms(&self) -> Request<AlarmStatus> {
-        self.get(PATH).since(VAULT)
+        self.get(PATH)
     }
 
     /// Tests and sets the webhook, or removes it.
     pub fn set_alarms(&self, target: Option<&AlarmTarget>) -> Request<()> {
         target
             .map_or_else(|| self.delete(PATH), |it| self.put(PATH).json(it))
-            .since(VAULT)
             .slow()
     }
 
     /// Sends a test message.
     pub fn test_alarms(&self) -> Request<()> {
-        self.post(&format!("{PATH}/test")).since(VAULT).slow()
+        self.post(&format!("{PATH}/test")).slow()
     }
 }

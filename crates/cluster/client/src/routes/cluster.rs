@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use api_types::v2;
 use hyper::body::Bytes;
-use model::protocol::{CA_REPLACEMENT, NETWORK, OPERATIONS, USER_RENEWAL, VOLUMES};
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request};
@@ -15,6 +14,11 @@ const TEST_TIME: Duration = Duration::from_secs(8);
 const CHECK_TIME: Duration = Duration::from_secs(60);
 
 impl Client {
+    /// Returns the protocols that the server and its cluster support.
+    pub fn capabilities(&self) -> Request<v2::Capabilities> {
+        self.get("/capabilities")
+    }
+
     /// Returns the members and their health.
     pub fn cluster_status(&self) -> Request<v2::ClusterStatus> {
         self.get("/cluster")
@@ -41,22 +45,16 @@ impl Client {
         request
             .query("check", check.map(v2::Recheck::as_str))
             .taking(TEST_TIME)
-            .since(model::protocol::CONDITIONS)
     }
 
     /// Has the machines try the paths between them.
     pub fn check_paths(&self) -> Request<v2::PathCheck> {
-        self.post("/cluster/check")
-            .since(NETWORK)
-            .taking(CHECK_TIME)
+        self.post("/cluster/check").taking(CHECK_TIME)
     }
 
     /// Sets the network whose addresses the machines give each other.
     pub fn prefer_network(&self, network: v2::PreferredNetwork) -> Request<()> {
-        self.put("/cluster/preferred-network")
-            .since(NETWORK)
-            .json(&network)
-            .slow()
+        self.put("/cluster/preferred-network").json(&network).slow()
     }
 
     /// Returns the certificates that members accept, and the addresses of the members: for machines
@@ -91,20 +89,17 @@ impl Client {
 
     /// Returns the state of the cluster's network.
     pub fn network(&self) -> Request<v2::NetworkStatus> {
-        self.get("/cluster/network").since(NETWORK).slow()
+        self.get("/cluster/network").slow()
     }
 
     /// Begins the trial of the network.
     pub fn enable_network(&self, request: &v2::NetworkRequest) -> Request<()> {
-        self.put("/cluster/network")
-            .since(NETWORK)
-            .json(request)
-            .slow()
+        self.put("/cluster/network").json(request).slow()
     }
 
     /// Switches the network off.
     pub fn disable_network(&self) -> Request<()> {
-        self.delete("/cluster/network").since(NETWORK).slow()
+        self.delete("/cluster/network").slow()
     }
 
     /// Lists the users of the cluster.
@@ -123,13 +118,13 @@ impl Client {
         name: &str,
         request: &v2::RenewalRequest,
     ) -> Request<v2::UserResponse> {
-        let renewal = self.post(&(user(name) + "/renewal")).since(USER_RENEWAL);
+        let renewal = self.post(&(user(name) + "/renewal"));
         renewal.json(request).slow()
     }
 
     /// Creates a link with which a browser signs in to the web UI as a user.
     pub fn sign_in_link(&self, name: &str, valid_seconds: u64) -> Request<v2::SignInLink> {
-        let request = self.post(&(user(name) + "/sign-in")).since(OPERATIONS);
+        let request = self.post(&(user(name) + "/sign-in"));
         request.json(&v2::SignInRequest { valid_seconds }).slow()
     }
 
@@ -140,7 +135,7 @@ impl Client {
 
     /// Begins to replace the cluster's CA.
     pub fn replace_ca(&self, request: &v2::ReplaceCaRequest) -> Request<v2::ReplaceCaResponse> {
-        let route = self.post("/cluster/ca").since(CA_REPLACEMENT);
+        let route = self.post("/cluster/ca");
         route.json(request).slow()
     }
 
@@ -178,7 +173,7 @@ impl Client {
             Some(target) => self.put("/cluster/backup-target").json(target),
             None => self.get("/cluster/backup-target"),
         };
-        request.since(VOLUMES).slow()
+        request.slow()
     }
 }
 

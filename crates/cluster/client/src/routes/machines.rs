@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use api_types::{v1, v2};
-use model::protocol::OPERATIONS;
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request};
@@ -56,8 +55,13 @@ impl Client {
         self.get("/cordons")
     }
 
-    /// Cordons or drains a machine.
-    pub fn cordon(&self, id: &str, cordon: &v2::Cordon) -> Request<Option<v2::Operation>> {
+    /// Cordons a machine.
+    pub fn cordon(&self, id: &str, cordon: &v2::Cordon) -> Request<()> {
+        self.put(&path(id, "/cordon")).json(cordon)
+    }
+
+    /// Drains a machine; `cordon` must have the field `drain`.
+    pub fn drain(&self, id: &str, cordon: &v2::Cordon) -> Request<v2::Operation> {
         self.put(&path(id, "/cordon"))
             .flag("operation", true)
             .json(cordon)
@@ -76,7 +80,7 @@ impl Client {
     /// Returns the load of units and their machines since the previous request, on all machines or
     /// on the one with this ID.
     pub fn load(&self, units: &[String], machine: Option<&str>) -> Request<v2::Load> {
-        let request = self.get("/load").since(OPERATIONS);
+        let request = self.get("/load");
         request.query("unit", units).query("machine", machine)
     }
 

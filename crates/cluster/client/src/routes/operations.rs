@@ -2,7 +2,6 @@
 
 use api_types::v2;
 use api_types::warning::Warning;
-use model::protocol::{OPERATIONS, REBOOTS, VOLUMES};
 
 use super::units;
 use crate::client::percent_encode;
@@ -10,11 +9,7 @@ use crate::{Client, ClientError, Request, Watch};
 
 impl Client {
     /// Requests that a unit be moved to a machine; with `force`, even the last ready instance.
-    pub fn move_unit(
-        &self,
-        unit: &str,
-        request: &v2::MoveRequest,
-    ) -> Request<Option<v2::Operation>> {
+    pub fn move_unit(&self, unit: &str, request: &v2::MoveRequest) -> Request<v2::Operation> {
         self.put(&units::path(unit, "machine"))
             .flag("operation", true)
             .json(request)
@@ -23,23 +18,14 @@ impl Client {
 
     /// Returns the warnings that changes would get.
     pub fn warnings(&self, changes: &v2::Proposal) -> Request<Vec<Warning>> {
-        self.post("/warnings")
-            .since(model::protocol::JUDGMENT)
-            .json(changes)
-            .slow()
+        self.post("/warnings").json(changes).slow()
     }
 
-    /// Sets the number of instances of a template. `None` if the cluster takes no such operation.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn scale(
-        &self,
-        template: &str,
-        request: &v2::ScaleRequest,
-    ) -> Result<Option<v2::Scaled>, ClientError> {
-        let route = self.post(&units::path(template, "scale"));
-        route.json(request).slow().if_supported().await
+    /// Sets the number of instances of a template.
+    pub fn scale(&self, template: &str, request: &v2::ScaleRequest) -> Request<v2::Scaled> {
+        self.post(&units::path(template, "scale"))
+            .json(request)
+            .slow()
     }
 
     /// Plans a rebalance with at most `max_moves` moves.
@@ -47,35 +33,24 @@ impl Client {
         self.get("/rebalance").query("max", max_moves)
     }
 
-    /// Begins a rebalance, or joins the one in progress. `None` if the cluster takes no such
-    /// operation.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn begin_rebalance(
-        &self,
-        max_moves: Option<u32>,
-    ) -> Result<Option<v2::Rebalancing>, ClientError> {
-        let request = self.post("/rebalance").query("max", max_moves);
-        request.slow().if_supported().await
+    /// Begins a rebalance, or joins the one in progress.
+    pub fn begin_rebalance(&self, max_moves: Option<u32>) -> Request<v2::Rebalancing> {
+        self.post("/rebalance").query("max", max_moves).slow()
     }
 
     /// Lists the operations in progress and the recent ones, the oldest first.
     pub fn operations(&self) -> Request<Vec<v2::Operation>> {
-        self.get("/operations").since(OPERATIONS).flag("all", true)
+        self.get("/operations").flag("all", true)
     }
 
     /// Reads an operation.
     pub fn operation(&self, name: &str) -> Request<v2::Operation> {
-        self.get(&path(name)).since(OPERATIONS)
+        self.get(&path(name))
     }
 
-    /// Cancels an operation. `None` if the server knows no operations.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn cancel_operation(&self, name: &str) -> Result<Option<v2::Operation>, ClientError> {
-        self.delete(&path(name)).slow().if_supported().await
+    /// Cancels an operation.
+    pub fn cancel_operation(&self, name: &str) -> Request<v2::Operation> {
+        self.delete(&path(name)).slow()
     }
 
     /// Follows an operation.
@@ -83,27 +58,27 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn watch_operation(&self, name: &str) -> Result<Watch<v2::Operation>, ClientError> {
-        self.get(&path(name)).since(OPERATIONS).follow().await
+        self.get(&path(name)).follow().await
     }
 
     /// Begins a reboot, or returns the same one that is in progress.
     pub fn begin_reboot(&self, request: &v2::RebootRequest) -> Request<v2::Reboot> {
-        self.post("/reboot").since(REBOOTS).json(request)
+        self.post("/reboot").json(request)
     }
 
     /// Returns the latest reboot.
     pub fn reboot(&self) -> Request<v2::Reboot> {
-        self.get("/reboot").since(REBOOTS)
+        self.get("/reboot")
     }
 
     /// Asks the leader to end the reboot that is in progress.
     pub fn cancel_reboot(&self) -> Request<v2::Reboot> {
-        self.delete("/reboot").since(REBOOTS)
+        self.delete("/reboot")
     }
 
     /// Lists the volumes without their sizes.
     pub fn volumes(&self) -> Request<v2::Volumes> {
-        self.get("/volumes").since(VOLUMES).slow()
+        self.get("/volumes").slow()
     }
 
     /// Lists the volumes, and asks their machines for the sizes.
@@ -124,7 +99,7 @@ impl Client {
         &self,
         request: &v2::VolumeRequest,
     ) -> Result<Watch<v2::VolumeReply>, ClientError> {
-        let route = self.post("/volumes").since(VOLUMES);
+        let route = self.post("/volumes");
         route.json(request).slow().stream().await
     }
 }

@@ -2,7 +2,6 @@
 
 use api_types::v2::{self, Deployment, Plan};
 use hyper::Method;
-use model::protocol::{CANARIES, DEPLOYMENTS, VARIABLES};
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request, Watch};
@@ -10,7 +9,7 @@ use crate::{Client, ClientError, Request, Watch};
 impl Client {
     /// Lists the sets.
     pub fn sets(&self) -> Request<Vec<v2::Set>> {
-        self.get("/sets").since(DEPLOYMENTS)
+        self.get("/sets")
     }
 
     /// Lists the sets that have deployments, without counting their units.
@@ -42,19 +41,19 @@ impl Client {
 
     /// Lists the variables in the credentials that the units of a set read, without their values.
     pub fn variables(&self, set: &str) -> Request<Vec<v2::Variable>> {
-        self.set(Method::GET, set, "/variables").since(VARIABLES)
+        self.set(Method::GET, set, "/variables")
     }
 
     /// Records a deployment that sets and removes variables of a set. The status is 409 while
     /// another deployment of the set is in progress.
     pub fn change_variables(&self, set: &str, request: &v2::VariablesRequest) -> Request<Plan> {
-        let post = self.set(Method::POST, set, "/variables").since(VARIABLES);
+        let post = self.set(Method::POST, set, "/variables");
         post.json(request).slow()
     }
 
     /// Lets a deployment continue beyond its canaries; by default the latest one.
     pub fn promote(&self, set: &str, deployment: Option<u64>) -> Request<Deployment> {
-        let request = self.set(Method::POST, set, "/promote").since(CANARIES);
+        let request = self.set(Method::POST, set, "/promote");
         request.json(&v2::PromoteRequest { deployment }).slow()
     }
 
@@ -125,6 +124,6 @@ impl Client {
     /// A request for a path below a set. Dots are encoded, because a set may even be named `..`.
     fn set<T>(&self, method: Method, set: &str, rest: &str) -> Request<T> {
         let path = format!("/sets/{}{rest}", percent_encode(set).replace('.', "%2E"));
-        self.v2(method, &path).since(DEPLOYMENTS)
+        self.v2(method, &path)
     }
 }

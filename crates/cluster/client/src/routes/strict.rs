@@ -1,7 +1,6 @@
 //! Requests about the strictness of the cluster.
 
 use api_types::warning::Strictness;
-use model::protocol::STRICT_CLUSTER;
 
 use crate::{Client, Request};
 
@@ -10,11 +9,11 @@ const PATH: &str = "/cluster/strict";
 impl Client {
     /// Tells whether the cluster refuses warnings about lost or exposed data.
     pub fn strictness(&self) -> Request<Strictness> {
-        self.get(PATH).since(STRICT_CLUSTER)
+        self.get(PATH)
     }
 
     /// Makes the cluster strict, or ends that.
     pub fn set_strictness(&self, strictness: Strictness) -> Request<()> {
-        self.put(PATH).since(STRICT_CLUSTER).json(&strictness)
+        self.put(PATH).json(&strictness)
     }
 }

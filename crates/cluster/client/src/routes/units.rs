@@ -3,7 +3,6 @@
 //! `units` are names, templates or patterns; none select all units.
 
 use api_types::v2;
-use model::protocol::{OPERATIONS, ORDERS, QUADLETS};
 use model::{Namespace, Verb};
 
 use crate::client::percent_encode;
@@ -47,29 +46,14 @@ impl Client {
 
     /// Returns a unit, or a template with its instances, to an earlier version.
     pub fn undo_unit(&self, unit: &str, request: &v2::UnitUndoRequest) -> Request<v2::UnitUndo> {
-        let route = self.post(&path(unit, "undo")).since(OPERATIONS);
+        let route = self.post(&path(unit, "undo"));
         route.json(request).slow()
     }
 
     /// Asks the cluster to restart, reload or stop units. It does so even if the client ends.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn order(
-        &self,
-        verb: Verb,
-        units: Vec<String>,
-    ) -> Result<v2::OrderResponse, ClientError> {
+    pub fn order(&self, verb: Verb, units: Vec<String>) -> Request<v2::OrderResponse> {
         let verb = verb.to_string();
-        let request = self.post("/orders").since(ORDERS);
-        match request.json(&v2::OrderRequest { verb, units }).await {
-            Err(ClientError::Api { code: 409, message })
-                if !self.capabilities().await?.has(ORDERS) =>
-            {
-                Err(v2::Unsupported(message).into())
-            }
-            response => response,
-        }
+        self.post("/orders").json(&v2::OrderRequest { verb, units })
     }
 
     /// Lists units that machines run although they are not in the cluster's records.
@@ -137,9 +121,7 @@ impl Client {
     }
 
     fn podman<T>(&self, path: &str) -> Request<T> {
-        self.post(&format!("/quadlets/{path}"))
-            .since(QUADLETS)
-            .slow()
+        self.post(&format!("/quadlets/{path}")).slow()
     }
 }
 

@@ -166,7 +166,7 @@ pub struct UserRecord {
     pub unknown_fields: UnknownFields,
 }
 
-/// The namespaces of a limited user, with the fields that earlier releases must not see.
+/// The namespaces of a limited user, with the fingerprint and the expiry of the certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserLimit {
     namespaces: Vec<Namespace>,
@@ -202,9 +202,8 @@ pub enum SignInKind {
 impl UserRecord {
     /// Limits a new user to these namespaces, if there are any.
     ///
-    /// Releases before 1.4.0 would ignore the limit, so the fingerprint and the expiry move into
-    /// [`UserLimit`]. Those releases then see an expired user without a certificate, and admit
-    /// neither fleetctl nor a browser.
+    /// In the stored form of such a user, the fingerprint and the expiry are in [`UserLimit`]. The
+    /// outer fields describe an expired user without a certificate.
     #[must_use]
     pub fn limited_to(mut self, namespaces: Vec<Namespace>) -> Self {
         if !namespaces.is_empty() {

@@ -215,15 +215,8 @@ async fn advance(
 
 async fn steps_of_a_large_rollout_are_stored_as_their_changes(server: Server) {
     let registry = server.registry().await;
-    let register = async |name, protocols| {
-        let machine = model::Machine {
-            protocols,
-            ..model::Machine::new(id(name))
-        };
-        let ttl = Duration::from_secs(600);
-        registry.join(&machine, ttl).await.unwrap()
-    };
-    let leadership = lead(&register("m1", model::Protocols::SUPPORTED).await).await;
+    let (machine, ttl) = (model::Machine::new(id("m1")), Duration::from_secs(600));
+    let leadership = lead(&registry.join(&machine, ttl).await.unwrap()).await;
     let (old, new) = (file("old"), file("new"));
     let on = |number: u32| TargetId {
         unit: unit(UNIT),
@@ -259,13 +252,6 @@ async fn steps_of_a_large_rollout_are_stored_as_their_changes(server: Server) {
     let targets = &mirror.cluster().rollouts[SERVICE].targets;
     assert_eq!(*targets, requested("2").targets);
     advance(writer, &mut mirror, finish(3)).await;
-
-    // an earlier release reads only the record of the rollout
-    register("m2", model::Protocols::FIRST).await;
-    let mut mirror = registry.mirror().await;
-    let before = mirror.cluster().clone();
-    let whole = advance(writer, &mut mirror, finish(4)).await;
-    assert_eq!(whole.progress(&before), None);
 }
 
 async fn malformed_rollout_counts_as_deleted(server: Server) {

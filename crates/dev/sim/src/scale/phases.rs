@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use fake_systemd::FakeSystemd;
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
-use model::{Activity, Cluster, DesiredState, Machine, MachineId, Protocols, Rollout, UnitRecord};
+use model::{Activity, Cluster, DesiredState, Machine, MachineId, Rollout, UnitRecord};
 use records::{Channel, Mirror, Precondition, Registry, UnitWrite};
 use systemd::{Bus, Tools};
 use tempfile::TempDir;
@@ -238,7 +238,6 @@ impl Measured {
         let machine = Machine {
             address: format!("10.0.{}.{}", number / 250, number % 250 + 1),
             boot_id: id.to_string(),
-            protocols: Protocols::SUPPORTED,
             ..Machine::new(id.clone())
         };
         let config = Config {

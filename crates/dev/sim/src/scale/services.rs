@@ -212,7 +212,7 @@ async fn diagnose(registry: &Registry, membership: &Membership) -> Result<()> {
             leadership
                 .put_checks(&BTreeMap::from([(
                     Checker::All,
-                    diagnosis::shared_checks(mirror.cluster()),
+                    Some(diagnosis::shared_checks(mirror.cluster())),
                 )]))
                 .await?;
         }

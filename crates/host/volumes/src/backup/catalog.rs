@@ -6,9 +6,9 @@
 use anyhow::{Result, bail, ensure};
 use api_types::v2::{BackupTarget, VolumeBackup, VolumeReply};
 use futures_util::future::join_all;
+use model::Cluster;
 use model::deployment::Deployment;
 use model::volume::BackupRecord;
-use model::{Cluster, protocol};
 use records::RecordKind;
 use unitfile::UnitName;
 use volume_plan::backups::{self, Backup, NoChoice};
@@ -211,8 +211,7 @@ impl Volumes {
                 .await;
         }
         let machines = online.values().filter(|machine| {
-            machine.protocols.include(protocol::VOLUMES)
-                && (record.machines.contains(&machine.id) || online.len() <= MAX_SEARCHED_MACHINES)
+            record.machines.contains(&machine.id) || online.len() <= MAX_SEARCHED_MACHINES
         });
         let locations = outside(&target)
             .into_iter()

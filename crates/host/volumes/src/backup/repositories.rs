@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use api_types::v2::BackupTarget;
 use model::credentials::UsedCredential;
 use model::volume::{BACKUP_KEY, BACKUP_TARGET};
-use model::{Machine, MachineId, protocol};
+use model::{Machine, MachineId};
 use records::RecordKind;
 use unitfile::UnitName;
 
@@ -123,9 +123,7 @@ impl Volumes {
                 spread,
             )
         };
-        let able = machines
-            .values()
-            .filter(|machine| machine.protocols.include(protocol::VOLUMES) && !machine.leaving);
+        let able = machines.values().filter(|machine| !machine.leaving);
         let machine = able
             .min_by_key(rank)
             .map_or(&self.machine, |machine| &machine.id);

@@ -40,8 +40,8 @@ const COMPARED_PREFIX: &str = "compared-";
 /// The shortest and the longest delay after a failed attempt, which may have read all data.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3600)];
 
-/// A move waits for this many attempts. All fail if the holder has an earlier release or an
-/// unreadable file, and a move is the remedy for both.
+/// A move waits for this many attempts. All fail if the holder has an unreadable file, and a move is
+/// the remedy for that.
 const AWAITED_ATTEMPTS: u32 = 3;
 
 /// The attempts of a replica to compare itself with its holder during one session.

@@ -45,7 +45,7 @@ pub struct JoinRequest {
     /// without TLS, and closes the connection. The member connects and compares it, so that a
     /// blocked port is noticed before the machine joins.
     pub probe: String,
-    /// The machine's public key for WireGuard; empty in earlier releases.
+    /// The machine's public key for WireGuard.
     #[serde(default)]
     pub network_key: String,
     /// The addresses of the machine's interfaces. If the request arrives from any other address, it
@@ -301,7 +301,6 @@ pub struct Member {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_role: Option<StoreRole>,
     /// Whether the machine keeps no copy of the records, and uses the store through other members.
-    /// This is not a value of `storeRole`, because earlier releases reject unknown roles.
     #[serde(skip_serializing_if = "Not::not")]
     pub store_client: bool,
     /// Whether this machine leads the store.

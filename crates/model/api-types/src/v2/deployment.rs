@@ -5,7 +5,7 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 use super::{Extensible, RolloutFailure, is_zero};
-use crate::warning::{Warning, WarningKind};
+use crate::warning::Warning;
 use model::deployment::{self, Action, BackupPolicy, CredentialAction, DataStep, VariableNames};
 use model::{DesiredState, Phase, Progress};
 
@@ -138,8 +138,7 @@ pub struct Plan {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
     /// The units that need a backup before they change (`VolumeBackup=deployment`). The backups are
-    /// normally among `deployment.steps`. While a machine runs a release without such steps, the
-    /// client must make the backups itself.
+    /// among `deployment.steps`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<String>,
 }
@@ -155,7 +154,7 @@ pub struct Set {
     pub units: usize,
     /// How many of them should run and do not.
     pub down: usize,
-    /// The latest deployment, without its units. None if an earlier release has created the units.
+    /// The latest deployment, without its units. None if the units were stored without one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployment: Option<Deployment>,
     /// When the latest request was refused, in seconds since the Unix epoch; 0 if it was not.
@@ -309,19 +308,6 @@ pub struct Difference {
     /// Like `fromFiles`, for the second deployment.
     #[serde(rename = "toFiles", skip_serializing_if = "Option::is_none")]
     pub to_files: Option<model::content::Digest>,
-}
-
-impl Plan {
-    /// Says that the changes are made without a deployment, and why.
-    pub fn without_deployment(&mut self, cause: &str) {
-        self.warnings.push(WarningKind::EarlierRelease.says(format!(
-            "{cause}; fleetctl makes the changes itself: it must not be interrupted, keeps \
-             no order and no history, and ignores --atomic"
-        )));
-        for unit in &mut self.deployment.units {
-            unit.stage = 0;
-        }
-    }
 }
 
 impl Deployment {

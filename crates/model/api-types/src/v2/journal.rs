@@ -51,7 +51,7 @@ pub struct JournalRequest {
 }
 
 impl JournalRequest {
-    /// Whether entries are selected by their content. Releases before 1.3.0 ignore that.
+    /// Whether entries are selected by their content.
     pub fn has_filter(&self) -> bool {
         !self.grep.is_empty() || !self.priority.is_empty()
     }

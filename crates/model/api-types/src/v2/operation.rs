@@ -59,7 +59,7 @@ pub struct Rebalancing {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Operation {
-    /// The sequence number of the operation in the cluster; 0 while a machine runs fleetd 1.3.0.
+    /// The sequence number of the operation in the cluster; 0 if fleetd 1.3.0 has stored it.
     pub number: u64,
     /// What was requested.
     pub kind: Extensible<Kind>,

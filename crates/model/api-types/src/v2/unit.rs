@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Extensible;
 use crate::v1;
-use crate::warning::Warning;
 use model::activity::{ActiveState, Activity, Observation};
 use model::failed_checks::FailedChecks;
 use model::{DesiredState, HealthStatus};
@@ -100,9 +99,6 @@ pub struct PutResult {
     /// The ID of the rollout that updates the unit; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub rollout: String,
-    /// Warnings about the request, one line each.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<Warning>,
 }
 
 /// The units to watch.
@@ -158,7 +154,7 @@ pub struct UnitStatus {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pending_reason: String,
     /// Whether the unit stays down because its machine does not meet a condition or an assertion,
-    /// and the leader has no other machine to try. A leader with 1.1.0 leaves such a unit pending.
+    /// and the leader has no other machine to try.
     #[serde(skip_serializing_if = "Not::not")]
     pub skipped: bool,
     /// The addresses that follow the unit (`Address=`).
@@ -272,7 +268,7 @@ pub struct MachineUnitState {
     /// Whether that crash was the failure of the start itself.
     #[serde(skip_serializing_if = "Not::not")]
     pub start_failed: bool,
-    /// What the unit is doing. Absent if an earlier release of fleetd has answered.
+    /// What the unit is doing.
     #[serde(skip_serializing_if = "Extensible::is_absent")]
     pub activity: Extensible<Activity>,
     /// Why the unit does not do its work although it has not failed: how it has ended, what its health

@@ -82,8 +82,8 @@ pub enum Refusal {
     Strict(Vec<String>),
     /// It has warnings of these kinds, and the cluster is strict.
     #[error(
-        "{}\nRefused because the cluster is strict; to accept these warnings, add --allow {} \
-         (fleetctl 1.7.0 or later), or the header Fleet-Allow",
+        "{}\nRefused because the cluster is strict; to accept these warnings, add --allow {}, \
+         or the header Fleet-Allow",
         .0.join("\n"),
         names(.1)
     )]

@@ -15,7 +15,7 @@ impl Cluster {
         self.conditions.get(machine)?.get(subject)
     }
 
-    /// Whether the machines publish conditions. They begin when all of them run a release that can.
+    /// Whether the machines publish conditions. They begin when a leader has listed the checks.
     pub fn has_checks(&self) -> bool {
         self.checks.contains_key(&Checker::All)
     }

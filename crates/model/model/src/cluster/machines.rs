@@ -1,4 +1,4 @@
-//! Finds the machines that are unstable, or run an earlier release.
+//! Finds the machines that are unstable, or lack a protocol.
 
 use std::time::Duration;
 

@@ -4,18 +4,16 @@ use unitfile::UnitName;
 
 use crate::Cluster;
 use crate::operation::Operation;
-use crate::protocol::NUMBERED_OPERATIONS;
 
 impl Cluster {
-    /// The number of the next operation; none while an earlier release may become the leader.
-    pub fn next_operation_number(&self) -> Option<u64> {
+    /// The number of the next operation.
+    pub fn next_operation_number(&self) -> u64 {
         let latest = self
             .operations
             .values()
             .map(|operation| operation.number)
             .max();
-        let is_supported = self.machine_without(NUMBERED_OPERATIONS).is_none();
-        is_supported.then(|| latest.unwrap_or(0).saturating_add(1))
+        latest.unwrap_or(0).saturating_add(1)
     }
 
     /// Finds an operation by its number, or the latest `scale` or `rebalance` by its subject.

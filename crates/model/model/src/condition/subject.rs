@@ -57,7 +57,7 @@ pub enum Subject {
     /// The machine can tell who listens on it. Only a machine that cannot publishes this.
     Listeners,
     /// The machine can end its connections to superseded copies. Only a machine that cannot publishes
-    /// this, as unknown: earlier releases take a false condition that they do not know for a fault.
+    /// this, as unknown.
     Connections,
     /// The latest backup of this unit is where a restore would look for it.
     Backup(UnitName),

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Digest;
 use crate::encoding::is_default;
-use crate::protocol::FILES;
 use crate::{Machine, MachineId};
 
 /// In a cluster up to this size, every machine keeps a copy, so that no failover waits for one.
@@ -43,7 +42,7 @@ pub struct Copies {
 impl Copies {
     /// Whether the copies of a registered machine count toward the required number.
     pub fn can_keep(machine: &Machine) -> bool {
-        !machine.leaving && machine.protocols.include(FILES)
+        !machine.leaving
     }
 
     /// The number of copies that a new version needs: as many as a majority of the store's

@@ -129,8 +129,7 @@ pub(super) fn unknown_public_port(section: &Section<'_>) -> Option<String> {
         .find(|word| !word.contains('%') && !is_valid(word))
 }
 
-/// Splits `PORT[@NETWORK,...]`. The syntax has no space, because 1.4.0 knows no networks here, and
-/// would open a port that is a word of its own to everyone.
+/// Splits `PORT[@NETWORK,...]`.
 fn split_networks(word: &str) -> Option<(&str, Vec<IpNetwork>)> {
     let Some((port, list)) = word.split_once('@') else {
         return Some((word, Vec::new()));

@@ -1,7 +1,5 @@
 //! What the [table](super::options) says about one option.
 
-use crate::Release;
-
 /// An option of `[X-Fleet]`.
 #[derive(Debug)]
 pub struct FleetOption {
@@ -15,8 +13,6 @@ pub struct FleetOption {
     pub syntax: Syntax,
     /// The value of a unit that has none. Empty if there is none, or if it depends on the unit.
     pub default: &'static str,
-    /// The release that has introduced it.
-    pub since: Release,
     pub(super) properties: &'static [Property],
 }
 
@@ -38,8 +34,6 @@ pub enum Property {
     Restarts,
     /// A change restarts the unit, or reloads it with `UpdateMode=reload`.
     Reloads,
-    /// It is refused until all machines have its release: others would ignore it, or not place the unit.
-    AllMachines,
     /// It says where the unit runs, or how many copies of it.
     Places,
     /// It chooses a machine without regard to the name of the unit or to other units.

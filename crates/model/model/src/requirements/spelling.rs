@@ -1,10 +1,9 @@
 //! Other spellings of values: quotes, and domains as people type them.
 //!
-//! The parsers get only the standard spelling. Releases before 1.5.0 know no other.
+//! The parsers get only the standard spelling.
 
 use super::options::{DOMAIN, DOMAIN_BALANCE, DOMAIN_PROTOCOL, HEALTH_CHECK, PORT, PUBLIC_PORT};
 use crate::domain;
-use crate::release::Release;
 
 const QUOTES: [char; 2] = ['"', '\''];
 const TYPOGRAPHIC_QUOTES: [char; 5] = ['“', '”', '„', '‘', '’'];
@@ -19,14 +18,6 @@ pub fn standard_spelling(option: &str, value: &str) -> String {
         _ => None,
     };
     rewritten.unwrap_or_else(|| value.to_owned())
-}
-
-/// The first release that knows the other spellings of an option.
-pub(super) fn known_since(option: &str) -> Release {
-    match option {
-        DOMAIN_BALANCE | DOMAIN_PROTOCOL => Release::V1_6,
-        _ => Release::V1_5,
-    }
 }
 
 /// Says what was expected in place of an invalid value, if its spelling shows the mistake.

@@ -10,14 +10,14 @@ use super::options::{
 };
 use super::parse::MAX_EXPRESSIONS;
 use super::section::{Section, quoted_list};
-use super::spelling::{self, standard_spelling};
+use super::spelling;
 use super::update_action::{can_reload, reloads};
 use super::values::split_weight;
-use super::{Expression, Peer, Requirements, exposure, health_check, port};
+use super::{Expression, Peer, Requirements, exposure, health_check};
 use crate::fence::max_stop_time;
 use crate::glob::Pattern;
 use crate::quadlet::QuadletName;
-use crate::{Release, domain, limits, stand_in};
+use crate::{domain, limits, stand_in};
 
 /// The options whose values are expressions over the metadata of a machine.
 const EXPRESSIONS: [&str; 3] = [CONSTRAINT, PREFER, AVOID];
@@ -290,45 +290,4 @@ fn check_expressions(section: &Section<'_>) -> Result<(), RequirementsError> {
         }
     }
     Ok(())
-}
-
-/// The settings of a unit file that need a certain release on all machines, such as `Address=`.
-pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
-    let is_used = |name| {
-        file.values(SECTION, name)
-            .last()
-            .is_some_and(|value| !value.is_empty())
-    };
-    let used = OPTIONS
-        .iter()
-        .filter(|option| option.is(Property::AllMachines) && is_used(option.name));
-    let mut required =
-        Vec::from_iter(used.map(|option| (format!("{}=", option.name), option.since)));
-    let respelt = file
-        .section(SECTION)
-        .filter(|line| standard_spelling(&line.name, &line.value) != line.value.trim());
-    required.extend(respelt.map(|line| {
-        (
-            format!("the spelling {}={}", line.name, line.value),
-            spelling::known_since(&line.name),
-        )
-    }));
-    let auto_port = file.values(SECTION, PORT).find_map(port::parse_auto);
-    required.extend(auto_port.map(|_| (format!("{PORT}=auto"), Release::V1_3)));
-    if Requirements::update_order_of(file) == super::UpdateOrder::BlueGreen {
-        required.push(("UpdateOrder=blue-green".to_owned(), Release::V1_6));
-    }
-    let balance = typed::DOMAIN_BALANCE.option.name;
-    let mut balances = file.values(SECTION, balance);
-    if balances.any(|value| standard_spelling(balance, value) == "strict-local") {
-        required.push((format!("{balance}=strict-local"), Release::V1_7));
-    }
-    let public_port = typed::PUBLIC_PORT.option.name;
-    if file
-        .values(SECTION, public_port)
-        .any(|value| value.contains('@'))
-    {
-        required.push((format!("{public_port}=PORT@NETWORK"), Release::V1_5));
-    }
-    required
 }

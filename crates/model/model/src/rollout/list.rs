@@ -2,8 +2,7 @@
 //!
 //! A record has a limited size. In a large rollout, instances with the same versions and progress
 //! therefore share an entry, which has `template` and `instances` in place of `unit`. Up to
-//! `MAX_LISTED_TARGETS`, each target keeps its own entry, which is the only form that releases
-//! before 1.2.0 read.
+//! `MAX_LISTED_TARGETS`, each target keeps its own entry.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ type Targets = BTreeMap<TargetId, TargetUpdate>;
 
 #[derive(Serialize, Deserialize)]
 struct Entry {
-    /// None in an entry of several instances, so that earlier releases do not mistake it for one unit.
+    /// None in an entry of several instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     unit: Option<UnitName>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{RolloutStep, TargetId, TargetUpdate, list};
 use crate::Cluster;
-use crate::protocol::ROLLOUT_PROGRESS;
 
-/// A rollout with up to this many targets is always written as a whole, which all releases can read.
+/// A rollout with up to this many targets is always written as a whole.
 const SMALL_ROLLOUT: usize = 8;
 
 /// The record `rollout/<service>/<revision>`: what a step has changed in the rollout of that revision.
@@ -30,14 +29,13 @@ pub struct RolloutProgress {
 
 impl RolloutStep {
     /// Returns the targets that the step changes. `None` if the whole rollout is to be written: it is
-    /// small, more than its targets change, or a machine could not read the progress.
+    /// small, or more than its targets change.
     pub fn progress(&self, cluster: &Cluster) -> Option<RolloutProgress> {
         let (previous, next) = (cluster.rollouts.get(&self.service)?, self.rollout.as_ref()?);
         let is_possible = next.targets.len() > SMALL_ROLLOUT
             && previous.revision == self.revision
             && (previous.phase, &previous.failure) == (next.phase, &next.failure)
-            && (previous.pause, previous.is_out_of_service) == (next.pause, next.is_out_of_service)
-            && cluster.machine_without(ROLLOUT_PROGRESS).is_none();
+            && (previous.pause, previous.is_out_of_service) == (next.pause, next.is_out_of_service);
         if !is_possible {
             return None;
         }

@@ -194,8 +194,7 @@ pub struct InSync {
     /// lease.
     #[serde(with = "millis")]
     pub max_loss: Duration,
-    /// The generation for which this holds. An earlier release would carry the list over to the
-    /// next.
+    /// The generation for which this holds. A stored record may have the list of an earlier one.
     pub generation: u64,
     /// The epoch in which this holds. Restored records know nothing of the time after their backup.
     pub epoch: u64,

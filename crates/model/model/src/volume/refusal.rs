@@ -20,9 +20,6 @@ pub enum VolumeRefusal {
     NoReplica(VolumeName),
     /// This unit has the same volume, and is on another machine.
     SharedWith(UnitName),
-    /// This unit has no `VolumeMode=`, and shares a managed volume that is on another machine. The release
-    /// of this machine would not wait for it.
-    CannotFollow(UnitName, VolumeName),
     /// The machine has failed to get a copy, for this reason.
     CopyFailed(VolumeName, String),
     /// The machine has no btrfs.
@@ -71,9 +68,6 @@ impl VolumeRefusal {
                 let does = verb("does", "do");
                 format!("{does} not run {unit}, which has the same volume")
             }
-            VolumeRefusal::CannotFollow(unit, volume) => {
-                format!("{lacks} {volume}, which {unit} uses without VolumeMode=")
-            }
             VolumeRefusal::CopyFailed(volume, problem) => {
                 format!("{has} failed to copy {volume}: {problem}")
             }
@@ -101,11 +95,6 @@ impl VolumeRefusal {
             ),
             VolumeRefusal::NoReplica(_) => "let a machine with a replica run the unit".to_owned(),
             VolumeRefusal::SharedWith(unit) => format!("move {unit} to this machine"),
-            VolumeRefusal::CannotFollow(unit, _) => {
-                format!(
-                    "upgrade this machine, or give {unit} the VolumeMode= of the other units of the volume"
-                )
-            }
             VolumeRefusal::CopyFailed(..) => {
                 "remove the cause; the machine is tried again after a pause".to_owned()
             }

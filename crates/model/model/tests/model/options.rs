@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use model::parse_time_span;
 use model::requirements::{FleetOption, OPTIONS, Property, UPDATE_SETTLE, WAIT_FOR_JOB, option};
-use model::{Release, parse_time_span};
 
 #[test]
 fn defaults_and_examples_are_valid() {
@@ -38,14 +38,6 @@ fn a_unit_whose_file_is_unknown_has_the_same_defaults() {
     );
 }
 
-/// An earlier leader would leave the unit pending.
-#[test]
-fn a_new_option_waits_for_all_machines() {
-    for it in OPTIONS.iter().filter(|it| it.since > Release::V1_3) {
-        assert!(it.is(Property::AllMachines), "{}", it.name);
-    }
-}
-
 /// The options that most units need, in the order of the reference.
 const COMMON: [&str; 10] = [
     "Instances",
@@ -74,8 +66,8 @@ fn the_reference_lists_every_option() {
     for it in options {
         let (name, link, change) = (it.name, it.link, it.effect_of_change());
         tables.entry(heading_of(it)).or_default().push_str(&format!(
-            "| [`{name}=`]({link}) | {} | {} | {change} | {} |\n",
-            it.help, it.default, it.since
+            "| [`{name}=`]({link}) | {} | {} | {change} |\n",
+            it.help, it.default
         ));
     }
     for (heading, rows) in tables {

@@ -1,7 +1,7 @@
 //! Values in quotes, and domains as people type them.
 
-use model::requirements::{AutoPorts, Exposure, required_releases, validate};
-use model::{Release, Requirements};
+use model::Requirements;
+use model::requirements::{AutoPorts, Exposure, standard_spelling, validate};
 use unitfile::{UnitFile, UnitName};
 
 fn unit(line: &str) -> (UnitName, UnitFile) {
@@ -21,22 +21,8 @@ fn meaning(line: &str) -> (Requirements, Exposure) {
     )
 }
 
-fn needs_1_5(line: &str) -> bool {
-    required_releases(&unit(line).1)
-        .iter()
-        .any(|it| it.1 == Release::V1_5)
-}
-
 #[test]
-fn a_new_value_of_an_option_needs_its_own_release() {
-    let latest = |line| required_releases(&unit(line).1).iter().map(|it| it.1).max();
-    assert_eq!(latest("DomainBalance=strict-local"), Some(Release::V1_7));
-    assert_eq!(latest("DomainBalance='strict-local'"), Some(Release::V1_7));
-    assert_eq!(latest("DomainBalance=local"), Some(Release::V1_5));
-}
-
-#[test]
-fn another_spelling_means_the_same_once_all_machines_know_it() {
+fn another_spelling_means_the_same() {
     for (typed, standard) in [
         ("Domain=a.com, b.com,c.com", "Domain=a.com  b.com\tc.com"),
         ("Domain=\"a.com\", 'b.com'", "Domain=a.com b.com"),
@@ -64,14 +50,13 @@ fn another_spelling_means_the_same_once_all_machines_know_it() {
         ),
     ] {
         assert_eq!(meaning(typed), meaning(standard), "{typed}");
-        assert!(needs_1_5(typed) && !needs_1_5(standard), "{typed}");
     }
 }
 
 #[test]
 fn the_quotes_of_a_command_stay() {
     for command in [r#""/opt/my app/check""#, r#""true""#, r#""test" -e "/a""#] {
-        assert!(!needs_1_5(&format!("HealthCheck={command}")), "{command}");
+        assert_eq!(standard_spelling("HealthCheck", command), command);
     }
 }
 

@@ -9,7 +9,6 @@
 
 use model::DesiredState::{Inactive, Launched, Loaded};
 use model::deployment::{DataTask, GroupState, StepOutcome, UnitBackup};
-use model::protocol::DATA_STEPS;
 use model::{Phase, Rollout, UnitRecord};
 
 use super::run::Run;
@@ -59,8 +58,7 @@ impl Run<'_, '_> {
             .managed(volume)
             .map(|record| &record.machine);
         let problem = match holder.map(|id| (id.short(), self.cluster.machines.get(id))) {
-            Some((_, Some(machine))) if machine.protocols.include(DATA_STEPS) => return None,
-            Some((id, Some(_))) => format!("machine {id} needs fleetd 1.4.0"),
+            Some((_, Some(_))) => return None,
             Some((id, None)) => format!("machine {id} is offline; see \"fleetctl why {unit}\""),
             None => format!("no machine holds {volume}"),
         };

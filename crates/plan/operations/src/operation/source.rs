@@ -1,6 +1,6 @@
 //! Translates deployments, rollouts and reboots into operations.
 //!
-//! Their progress stays in the records that earlier releases read and advance. The leader gives each
+//! Their progress stays in their own records. The leader gives each
 //! request an operation, passes a cancellation on, and copies the outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,10 +49,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
     if requests.is_empty() {
         return Vec::new();
     }
-    // there is no number, and so no operation, while an earlier release may become the leader
-    let Some(first_number) = cluster.next_operation_number() else {
-        return Vec::new();
-    };
+    let first_number = cluster.next_operation_number();
     let numbered = requests.into_iter().zip(first_number..u64::MAX);
     let operations = numbered.map(|((id, request), number)| Operation {
         number,

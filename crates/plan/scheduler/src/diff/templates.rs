@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::protocol::TEMPLATES;
 use model::requirements::TemplateReference;
 use model::{Assignment, Change, Cluster, DesiredState, EvictionReason, Requirements};
 use unitfile::{Hash, UnitName};
@@ -143,8 +142,7 @@ impl Pass<'_> {
         }
     }
 
-    /// The templates that the units on a machine refer to, as far as the cluster has them. A
-    /// machine whose release knows no templates in its schedule gets none.
+    /// The templates that the units on a machine refer to, as far as the cluster has them.
     fn needed_templates<'c>(
         &self,
         machine: MachineKey,
@@ -152,9 +150,6 @@ impl Pass<'_> {
         parsed: &mut ParsedReferences,
     ) -> BTreeSet<&'c UnitName> {
         let member = cluster.machines.get(&self.snapshot.machines[machine].id);
-        if member.is_some_and(|member| !member.protocols.include(TEMPLATES)) {
-            return BTreeSet::new();
-        }
         let units = self.placements.units_on(machine);
         let mut references: Vec<TemplateReference> = units
             .flat_map(|unit| self.template_references(unit, machine, cluster, parsed))

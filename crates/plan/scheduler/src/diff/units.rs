@@ -5,7 +5,6 @@
 //! schedule does not list it.
 
 use model::boot_order::{self, Transition};
-use model::protocol::START_AGAIN;
 use model::{Assignment, Change, DesiredState, EvictionReason, MachineId, Order};
 
 use crate::pass::Pass;
@@ -69,37 +68,12 @@ impl Pass<'_> {
         let version = rollout_version.copied().unwrap_or(record.hash);
         let rollout_orders = self.snapshot.rollout_orders.get(&key);
         let rollout_order = rollout_orders.and_then(|orders| orders.get(machine_id));
-        let assignment = Assignment {
+        Some(Assignment {
             hash: current.map_or(version, |current| current.hash),
             desired: record.desired,
             start_request: record.start_request,
             order: Order::latest(record.order, rollout_order.copied()),
-        };
-        Some(self.claimable(unit, assignment, machine))
-    }
-
-    /// Takes the start request and the order out of a fenced unit's assignment if its machine runs
-    /// 1.0.0. That release cannot claim a unit whose assignment has fields that it does not know.
-    fn claimable(&self, unit: &Unit, assignment: Assignment, machine: MachineKey) -> Assignment {
-        let requirements = unit.requirements();
-        let is_fenced = requirements.is_some_and(|requirements| requirements.fence);
-        if !is_fenced {
-            return assignment;
-        }
-        let (start_request, order) = match &self.snapshot.machines[machine].member {
-            Some(member) if member.protocols.include(START_AGAIN) => return assignment,
-            Some(_) => (0, None),
-            // the release of a lost machine is unknown, so its assignment keeps these fields
-            None => match unit.assignment(machine) {
-                Some(recorded) => (recorded.start_request, recorded.order),
-                None => (0, None),
-            },
-        };
-        Assignment {
-            start_request,
-            order,
-            ..assignment
-        }
+        })
     }
 }
 

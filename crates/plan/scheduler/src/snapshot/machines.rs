@@ -10,7 +10,7 @@ use std::ops::Bound;
 
 use model::address::Networks;
 use model::condition::Subject;
-use model::{Cordon, MachineId, Protocols, Resources};
+use model::{Cordon, MachineId, Resources};
 use slab::Slab;
 
 use super::{MachineKey, UnitKey};
@@ -56,26 +56,18 @@ pub(crate) struct Member {
     pub(crate) cordon: Option<Cordon>,
     pub(crate) metadata: Metadata,
     pub(crate) capacity: Resources,
-    pub(crate) protocols: Protocols,
     /// The machine's release of fleetd, if this one cannot work with it.
     pub(crate) incompatible_release: Option<String>,
-    /// None if the machine's release does not know `Address=`.
-    pub(crate) networks: Option<Networks>,
+    pub(crate) networks: Networks,
     pub(crate) disconnected_networks: Networks,
     pub(crate) podman: Option<model::quadlet::PodmanVersion>,
     /// Addresses of its units for which the machine has lost the interface or its carrier.
     pub(crate) unusable_addresses: BTreeSet<IpAddr>,
     /// Why the cluster's network does not work on it.
     pub(crate) network_problem: Option<String>,
-    /// The protocol that all machines need for the private network, if that is active on this one.
-    pub(crate) network_protocol: Option<u32>,
 }
 
 impl Machine {
-    pub(crate) fn network_protocol(&self) -> Option<u32> {
-        self.member.as_ref()?.network_protocol
-    }
-
     pub(crate) fn is_member(&self) -> bool {
         self.member.is_some()
     }
@@ -114,15 +106,6 @@ impl Machines {
     pub(crate) fn members(&self) -> impl Iterator<Item = MachineKey> + '_ {
         let machines = self.by_id.values().copied();
         machines.filter(|&machine| self[machine].is_member())
-    }
-
-    /// Whether a member's release would leave ports open that the network of the others closes.
-    pub(crate) fn predates_network(&self, member: &Member) -> bool {
-        let mut asked = self
-            .members()
-            .filter_map(|other| self[other].network_protocol());
-        member.protocols != Protocols::SUPPORTED
-            && asked.any(|protocol| !member.protocols.include(protocol))
     }
 
     /// Members whose id starts with `prefix`.

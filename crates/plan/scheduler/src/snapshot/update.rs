@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::condition::{Cause, Subject};
-use model::protocol::{CLOSED_NETWORK, NETWORK};
 use model::{Cluster, MachineId, Order, Progress, Protocols, Rollout, UnitRecord};
 use smallvec::SmallVec;
 use unitfile::{Hash, UnitName};
@@ -51,21 +50,13 @@ impl Snapshot {
             cordon: cluster.cordons.get(id).cloned(),
             metadata: cluster.effective_metadata(machine),
             capacity: machine.capacity,
-            protocols: machine.protocols,
             incompatible_release: (!machine.protocols.overlap(Protocols::SUPPORTED))
                 .then(|| machine.version.clone()),
             podman: machine.podman,
-            networks: machine.networks.clone(),
+            networks: machine.networks.clone().unwrap_or_default(),
             disconnected_networks: machine.disconnected_networks.clone(),
             unusable_addresses: machine.unusable_addresses.clone(),
             network_problem: machine.network_problem().map(str::to_owned),
-            network_protocol: machine.network_address().map(|_| {
-                if machine.has_closed_network() {
-                    CLOSED_NETWORK
-                } else {
-                    NETWORK
-                }
-            }),
         });
         let machine = self.machines.get_mut(key);
         let mut changed = machine.member != member;

@@ -44,8 +44,8 @@ pub(super) fn imply(member: &mut Member) {
         return;
     }
     let check = if is_set("HealthOnFailure") || is_set("HealthStartupCmd") {
-        // podman's timer must run here, but a machine with 1.2.0 sets `HealthInterval=disable`. An
-        // argument in `PodmanArgs=` overrides that.
+        // podman's timer must run here. Stored units have this argument, so they would restart
+        // without it.
         let interval = quadlet.value("HealthInterval").unwrap_or("30s");
         let option = format!("--health-interval={interval}");
         member.implied.add("Container", "PodmanArgs", option);

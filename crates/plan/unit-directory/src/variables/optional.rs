@@ -1,5 +1,5 @@
 //! `{{name?}}` in a repeated section of a unit file: that section is kept only if the variable has
-//! a value. Elsewhere it is plain text, as in all earlier releases.
+//! a value. Elsewhere it is plain text.
 //!
 //! For example, a second `[X-Fleet]` section with `Domain={{domain?}}` is dropped as a whole if
 //! `domain` is missing or empty.

@@ -1,4 +1,4 @@
-//! Whether a unit may have its addresses (`Address=`), its domains, and options that all machines must support.
+//! Whether a unit may have its addresses (`Address=`) and its domains.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +6,7 @@ use std::sync::Arc;
 use model::address::{
     MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
 };
-use model::requirements::required_releases;
-use model::{Cluster, DesiredState, Release, Requirements, Rollout};
+use model::{Cluster, DesiredState, Requirements, Rollout};
 use unitfile::UnitName;
 
 use super::domains::{Owners, owner};
@@ -20,8 +19,8 @@ pub(crate) struct ChangedUnit<'a> {
     desired: DesiredState,
     /// Whether the change launches the unit, or gives a launched one another address.
     takes_addresses: bool,
-    /// The settings of its new file that all machines must support.
-    releases: Vec<(String, Release)>,
+    /// Whether the change stores a unit file.
+    has_new_file: bool,
     /// The set that the request names.
     set: Option<&'a str>,
 }
@@ -56,17 +55,18 @@ impl<'a> ChangedUnit<'a> {
             set,
             requirements,
             desired,
-            releases: change.file().map(required_releases).unwrap_or_default(),
+            has_new_file: change.file().is_some(),
             takes_addresses: desired == DesiredState::Launched && !had_addresses,
         }
     }
 
     /// Whether [`check_addresses`] may refuse the change. It never refuses to stop a unit.
-    ///
-    /// This covers domains too: all machines must support `Domain=`, so it is among the `releases`.
     pub(crate) fn needs_check(&self) -> bool {
-        (self.takes_addresses && !self.requirements.addresses.is_empty())
-            || !self.releases.is_empty()
+        let Requirements {
+            addresses, domains, ..
+        } = &*self.requirements;
+        ((self.takes_addresses || self.has_new_file) && !addresses.is_empty())
+            || (self.has_new_file && !domains.is_empty())
     }
 }
 
@@ -90,7 +90,6 @@ pub(crate) fn check_addresses(
         if !unit.needs_check() {
             return Ok(());
         }
-        check_releases(unit, cluster)?;
         let mut addresses = unit.requirements.addresses.iter();
         let conflict = addresses.find_map(|address| conflict_with_machine(address.ip(), machines));
         let rivals = launched.iter().copied().filter(|_| unit.takes_addresses);
@@ -138,19 +137,4 @@ fn launched_with_addresses<'a>(
         unit.desired == DesiredState::Launched && has_addresses && change().is_none_or(keeps_them)
     });
     launched.map(|unit| &unit.name).collect()
-}
-
-/// Refuses a unit file while the cluster has a machine of an earlier release, which would ignore one of
-/// its options.
-fn check_releases(unit: &ChangedUnit<'_>, cluster: &Cluster) -> Result<(), RequestError> {
-    for (setting, release) in &unit.releases {
-        if let Some(machine) = cluster.machine_without(release.protocol()) {
-            return Err(RequestError::conflict(format!(
-                "{setting} cannot be used before all machines are upgraded: machine {} runs fleetd {}",
-                machine.id.short(),
-                machine.version
-            )));
-        }
-    }
-    Ok(())
 }

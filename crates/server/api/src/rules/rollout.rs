@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::requirements::ties;
-use model::rollout::{self, MAX_LISTED_TARGETS, needs_rollout};
+use model::rollout::{self, needs_rollout};
 use model::{DesiredState, Rollout};
 use records::{StoredRollout, UnitSnapshot};
 use unitfile::{Hash, UnitFile, UnitName};
@@ -70,11 +70,6 @@ impl<'a> RolloutRequest<'a> {
             .check_size()
             .map_err(RequestError::too_large)?;
         Ok(request)
-    }
-
-    /// Whether only machines with [`LARGE_ROLLOUTS`](model::protocol::LARGE_ROLLOUTS) can read the rollout.
-    pub(crate) fn is_large(&self) -> bool {
-        self.rollout.targets.len() > MAX_LISTED_TARGETS
     }
 
     fn add(

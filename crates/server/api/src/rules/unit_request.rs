@@ -130,13 +130,6 @@ impl UnitRequest {
         !self.options.is_empty()
     }
 
-    /// Whether the file of the request has a `VolumeSize=`.
-    pub(crate) fn has_volume_size(&self) -> bool {
-        self.options
-            .iter()
-            .any(|option| option.name == model::requirements::VOLUME_SIZE)
-    }
-
     fn keeps_file(&self, stored: Hash) -> bool {
         self.options.is_empty()
             || UnitFile::from_options(self.options.clone()).is_ok_and(|file| file.hash() == stored)

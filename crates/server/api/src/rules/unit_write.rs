@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::v2::Unsupported;
 use deployment_plan::WithdrawnJob;
 use model::credentials::used_credentials;
 use model::limits;
@@ -46,21 +45,6 @@ pub(crate) fn check_credentials(
         (credential.name.as_str(), size.unwrap_or(0))
     });
     limits::check_credentials(name.as_str(), used).map_err(RequestError::too_large)
-}
-
-/// Refuses to start a unit that is launched but down. This applies to a cluster that cannot start
-/// units again, because a machine runs an earlier release; `cause` says so.
-pub(crate) fn check_start(
-    name: &UnitName,
-    cluster: &Cluster,
-    cause: &Unsupported,
-) -> Result<(), RequestError> {
-    match cluster.units.get(name) {
-        Some(unit) if is_down(cluster, unit) => Err(RequestError::conflict(format!(
-            "it is launched already, and {cause}, or use \"fleetctl restart {name}\""
-        ))),
-        _ => Ok(()),
-    }
 }
 
 /// Refuses to start a job that a failed deployment has rolled back. The start would run the

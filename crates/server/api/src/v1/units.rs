@@ -141,9 +141,10 @@ pub(crate) async fn delete(
     let change = Change::of([Edit::Destroy(name.clone())]);
     // Give fleetctl no warnings here: it sends a request for each unit, and may destroy the units
     // that need this one next.
-    match judge.fleetctl {
-        Some(_) => judge.admit_part(change).await?,
-        None => judge.admit(change).await?,
+    if judge.is_fleetctl {
+        judge.admit_part(change).await?;
+    } else {
+        judge.admit(change).await?;
     }
     api.restart_compat.forget(&name);
     let destroyed = match api.registry.destroy_unit(&name).await {

@@ -6,17 +6,16 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Request, StatusCode};
 use client::FrameReader;
-use model::protocol::BUILDS;
 use model::quadlet::PodmanVersion;
 use model::{MachineId, Namespace};
 use tokio::sync::mpsc;
 
 use super::exec::{QUEUE_LENGTH, body_of, pass_on};
+use crate::Api;
 use crate::error::ApiError;
 use crate::query::{Query, param};
 use crate::reach::Reach;
 use crate::response::Binary;
-use crate::{Api, releases};
 
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
@@ -40,7 +39,6 @@ pub(crate) async fn post(
         .map_err(ApiError::bad_request)?;
     let chosen = api.query(move |snapshot| {
         let cluster = snapshot.cluster();
-        releases::require(cluster, BUILDS, "a build on a machine")?;
         let can_build = |id: &MachineId| {
             let machine = cluster.machines.get(id);
             machine.is_some_and(|it| it.podman >= Some(PodmanVersion::EARLIEST) && !it.leaving)

@@ -17,7 +17,6 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use model::content::{Content, Digest};
 use model::files::{Manifest, manifests};
-use model::protocol::FILES;
 use model::{Cluster, Rollout};
 use records::RecordKind;
 use tokio::time::timeout;
@@ -48,7 +47,6 @@ pub(crate) async fn put(
     let digest = parse_digest(&digest)?;
     let size = query.first(param::Size).and_then(|size| size.parse().ok());
     let size = size.ok_or_else(|| ApiError::bad_request("expected size=BYTES of the manifest"))?;
-    api.capabilities().await?.require(FILES, "Files=")?;
     let upload = api.contents()?.upload(Content { digest, size }).await?;
     Ok(Json::of(&upload))
 }

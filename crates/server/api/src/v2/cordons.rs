@@ -10,7 +10,6 @@ use api_types::v2;
 use axum::extract::{Path, State};
 use model::limits::CORDON_REASON;
 use model::operation::{Action, Kind, Operation, Step};
-use model::protocol::OPERATIONS;
 use model::{Cordon, MachineId, Progress};
 use records::RecordKind;
 
@@ -45,15 +44,10 @@ pub(crate) async fn put(
     query: Query<param::Operation>,
     body: JsonBody<v2::Cordon>,
 ) -> Result<Either<Json<v2::Operation>, NoContent>, ApiError> {
-    let mut cordon = validate(body.read().await?)?;
+    let cordon = validate(body.read().await?)?;
     let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
     if !api.knows_machine(&machine).await? {
         return Err(ApiError::no_such_machine());
-    }
-    if cordon.deadline.is_some() && !api.capabilities().await?.has(OPERATIONS) {
-        // a leader of an earlier release would ignore the deadline; the client sees that it is
-        // missing
-        cordon.deadline = None;
     }
     // list the steps before writing the cordon, because units may move at once
     let steps = match cordon.drain {
@@ -69,12 +63,12 @@ pub(crate) async fn put(
         None => None,
     };
     write(&api, &machine, Some(&cordon), &author).await?;
-    let mut begun = None;
-    if let Some(steps) = steps {
-        let drain = Operation::new(Kind::Drain, &id, &author.0, steps, clock::unix_time());
-        begun = api.begin_operation(drain).await?;
-    }
-    Ok(super::operations::answer(&query, begun))
+    let Some(steps) = steps else {
+        return Ok(Either::Right(NoContent));
+    };
+    let drain = Operation::new(Kind::Drain, &id, &author.0, steps, clock::unix_time());
+    let begun = api.begin_operation(drain).await?;
+    Ok(super::operations::answer(&query, &begun))
 }
 
 /// Returns the steps of a drain: an eviction for each unit that has yet to leave the machine.

@@ -16,7 +16,6 @@ use futures_util::FutureExt;
 use members::{Caller, ClientLimits};
 use model::limits::JOURNAL_UNITS;
 use model::own_service::FRONT;
-use model::protocol::{JOURNAL_FILTERS, SITE_OPTIONS};
 use model::requirements::{TemplateReference, UpdateOrder};
 use model::stand_in;
 use model::{Cluster, MachineId, glob};
@@ -28,7 +27,6 @@ use crate::Api;
 use crate::error::ApiError;
 use crate::journal::{CLIENT_HEADER, Location, MachineJournal, Merge, Source};
 use crate::reach::Reach;
-use crate::releases;
 use crate::request::JsonBody;
 use crate::response::{Encoded, Lines, Opaque};
 
@@ -211,11 +209,7 @@ impl Selection {
         members: Vec<MachineId>,
         request: &JournalRequest,
     ) -> Result<Self, ApiError> {
-        if request.has_filter() {
-            releases::require(cluster, JOURNAL_FILTERS, "a filter")?;
-        }
         if !request.domain.is_empty() {
-            releases::require(cluster, SITE_OPTIONS, "an access log")?;
             let front = UnitName::parse(FRONT.name).map_err(ApiError::bad_request)?;
             return Ok(Selection {
                 units: [(front, Place::Anywhere)].into(),

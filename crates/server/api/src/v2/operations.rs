@@ -4,8 +4,7 @@
 //! is the unit, set or machine that it is about.
 //!
 //! `NAME` is an operation's number. The latest scale of a template and the latest rebalance are
-//! also *named by their subject*, such as `web@.service`, which is the only name that 1.3.0 knows.
-//! Without `all=1`, the list has only these.
+//! also *named by their subject*, such as `web@.service`. Without `all=1`, the list has only these.
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use admission::{Change, Edit};
 use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
 use model::operation::{Kind, Operation, Step};
-use model::protocol::OPERATIONS;
 use model::{Cluster, MachineId, Phase, Progress};
 use records::RecordKind;
 use scheduler::Explainer;
@@ -27,7 +25,7 @@ use crate::query::{Query, param};
 use crate::reach::Reach;
 use crate::response::{Either, Encoded, Json, Lines, NoContent};
 use crate::snapshot::Snapshot;
-use crate::{Api, clock, releases};
+use crate::{Api, clock};
 
 /// For how many open steps of an operation the disruption budget is asked.
 const MAX_EXPLAINED: usize = 10;
@@ -135,8 +133,7 @@ pub(crate) async fn cancel(
         .await?;
     let changed = api.change_running(stored, |operation| {
         operation.cancelled_by = Some(author.to_string());
-        // End a scale or a rebalance right here. It has no steps to take back, and a leader of
-        // 1.3.0 would not act on the request.
+        // End a scale or a rebalance right here. It has no steps to take back.
         if let Some(reason) = operation
             .cancel_request()
             .filter(|_| operation.kind.is_named_by_subject())
@@ -256,11 +253,6 @@ pub(super) fn not_recorded(error: &records::Error) -> ApiError {
     ApiError::registry("recording an operation", error)
 }
 
-/// Refuses an operation while a machine of an earlier release may become the leader.
-pub(super) fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
-    releases::require(cluster, OPERATIONS, "this request").map_err(releases::left_to_client)
-}
-
 impl Api {
     /// Reads an operation by its number or subject.
     pub(super) async fn operation(&self, name: &str) -> Result<Option<Operation>, ApiError> {
@@ -271,17 +263,14 @@ impl Api {
             .cloned())
     }
 
-    /// Records a new operation. Returns none if the cluster takes no such operation yet.
-    pub(super) async fn begin_operation(
-        &self,
-        new: Operation,
-    ) -> Result<Option<v2::Operation>, ApiError> {
+    /// Records a new operation.
+    pub(super) async fn begin_operation(&self, new: Operation) -> Result<v2::Operation, ApiError> {
         let begun = self
             .registry
             .begin_operation(new)
             .await
             .map_err(|error| not_recorded(&error))?;
-        Ok(begun.as_ref().map(Into::into))
+        Ok((&begun).into())
     }
 
     /// Changes an operation unless it has ended, and returns it.
@@ -305,10 +294,11 @@ impl Api {
 /// Responds with the operation if the client has asked for it, and otherwise without a body.
 pub(super) fn answer(
     query: &Query<param::Operation>,
-    operation: Option<v2::Operation>,
+    operation: &v2::Operation,
 ) -> Either<Json<v2::Operation>, NoContent> {
-    match operation.filter(|_| query.is_on(param::Operation)) {
-        Some(operation) => Either::Left(Json::of(&operation)),
-        None => Either::Right(NoContent),
+    if query.is_on(param::Operation) {
+        Either::Left(Json::of(operation))
+    } else {
+        Either::Right(NoContent)
     }
 }

@@ -11,7 +11,6 @@ use admission::{Change, Edit};
 use api_types::v2::{self, OrderResponse};
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::protocol::ORDERS;
 use model::{Event, Rollout, Verb};
 use records::{Precondition, StoredRollout, UnitWrite, WriteOutcome};
 use unitfile::UnitName;
@@ -42,7 +41,6 @@ pub(crate) async fn post(
     let verb: Verb = verb.parse().map_err(ApiError::bad_request)?;
     let parsed: Result<Vec<UnitName>, _> = units.iter().map(|name| UnitName::parse(name)).collect();
     let names = parsed.map_err(ApiError::bad_request)?;
-    api.capabilities().await?.require(ORDERS, verb.as_str())?;
     let stopped = names.iter().filter(|_| verb != Verb::Reload);
     judge
         .admit(Change::of(stopped.cloned().map(Edit::Interrupt)))

@@ -40,14 +40,9 @@ pub(crate) async fn post(
     query: Query<param::Max>,
     author: Author,
 ) -> Result<Json<v2::Rebalancing>, ApiError> {
-    let kinds = [
-        RecordKind::Machines,
-        RecordKind::Operations,
-        RecordKind::Targets,
-    ];
+    let kinds = [RecordKind::Operations, RecordKind::Targets];
     loop {
         let cluster = api.read_records(&kinds).await?;
-        operations::check_releases(&cluster)?;
         let mut plan = plan(&api, &query).await?;
         let running = cluster
             .operation(REBALANCE)

@@ -13,7 +13,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use members::Caller;
 use model::maintenance::Reboot;
-use model::protocol::REBOOTS;
 use model::{Cluster, Cordon, MachineId};
 use records::RecordKind;
 
@@ -148,7 +147,6 @@ fn join(active: &Reboot, request: &RebootRequest) -> Result<Json<v2::Reboot>, Ap
 /// Returns the machines in their order. The leader is last, so that the leadership moves only once.
 fn order(cluster: &Cluster, ids: &[String]) -> Result<Vec<MachineId>, ApiError> {
     let conflict = |message| Err(ApiError::new(StatusCode::CONFLICT, message));
-    crate::releases::require(cluster, REBOOTS, "reboot")?;
     let mut machines = Vec::new();
     for id in ids {
         let id = MachineId::parse(id).map_err(ApiError::bad_request)?;

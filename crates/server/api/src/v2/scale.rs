@@ -15,7 +15,6 @@ use records::RecordKind;
 use unit_directory::Scaling;
 use unitfile::{UnitFile, UnitName};
 
-use super::operations;
 use super::units::{parse_set, summaries};
 use crate::author::Author;
 use crate::error::ApiError;
@@ -27,7 +26,7 @@ use crate::uninterrupted::uninterrupted;
 use crate::v1::convert;
 use crate::{Api, clock};
 
-const KINDS: [RecordKind; 3] = [RecordKind::Machines, RecordKind::Sets, RecordKind::Units];
+const KINDS: [RecordKind; 2] = [RecordKind::Sets, RecordKind::Units];
 
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
@@ -82,7 +81,6 @@ async fn scale(
         .await?;
     }
     let cluster = api.read_records(&KINDS).await?;
-    operations::check_releases(&cluster)?;
     let (scaling, file) = plan(api, &cluster, template, request.count, judge).await?;
     let mut steps = launch(api, &scaling, &file, author).await?;
     if request.no_wait {
@@ -105,7 +103,7 @@ async fn scale(
     operation.limit_reasons();
 
     Ok(Scaled {
-        operation: api.begin_operation(operation).await?.unwrap_or_default(),
+        operation: api.begin_operation(operation).await?,
         global: Requirements::from_unit_file(template, &file).global,
         instances: requirements::instances(&file),
     })

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use admission::{Change, Edit};
 use api_types::v1;
 use api_types::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
-use api_types::warning::{Warning, WarningKind};
 use axum::extract::{Path, State};
 use model::limits::SET_NAME;
 use model::operation::{Action, Kind, Operation, Step};
-use model::volume::shortfalls_of;
 use model::{Activity, Cluster, DesiredState, MachineId, Progress, Refusal, Unit, UnitState};
 use records::RecordKind;
 use unitfile::UnitName;
@@ -120,47 +118,19 @@ pub(crate) async fn put(
         rollout,
         start,
     };
-    let has_sizes = requests.iter().flatten().any(UnitRequest::has_volume_size);
-    let kinds = [
-        RecordKind::Inventories,
-        RecordKind::Machines,
-        RecordKind::Volumes,
-    ];
-    let disks = if has_sizes {
-        Some(api.read_records(&kinds).await?)
-    } else {
-        None
-    };
-    let warnings = Vec::from_iter(requests.iter().map(|request| match (&disks, request) {
-        (Some(disks), Ok(request)) => size_warnings(disks, request),
-        _ => Vec::new(),
-    }));
     // `written` has results only for the valid requests; merge them with the errors of the others
     let mut written = api.write_units(valid_requests, &mode).await?.into_iter();
     let mut results = Vec::new();
-    for ((name, request), warnings) in names.into_iter().zip(requests).zip(warnings) {
+    for (name, request) in names.into_iter().zip(requests) {
         let result = match request {
             Ok(_) => written
                 .next()
                 .unwrap_or_else(|| Err(ApiError::no_such_unit())),
             Err(error) => Err(error.into()),
         };
-        results.push(PutResult {
-            warnings,
-            ..put_result(name, result)
-        });
+        results.push(put_result(name, result));
     }
     Ok(Json::of(&PutResults { results }))
-}
-
-/// The warnings about `VolumeSize=`, which clients of 1.4.0 expect in the result of their unit.
-fn size_warnings(cluster: &Cluster, request: &UnitRequest) -> Vec<Warning> {
-    let change = request.to_change(None).ok();
-    let file = change.iter().filter_map(|change| change.file());
-    let shortfalls = file.flat_map(|file| shortfalls_of(cluster, &request.name, file));
-    shortfalls
-        .map(|shortfall| WarningKind::VolumeSize.says(shortfall))
-        .collect()
 }
 
 /// Parses the name of a set. Empty: the units keep their sets.
@@ -211,9 +181,6 @@ pub(crate) async fn put_machine(
     let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
     api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine, force))
         .await??;
-    // `--sticky` confirms that a sticky unit may leave its data behind. fleetctl 1.4 checks that
-    // flag itself and does not send it, so its requests count as confirmed.
-    let sticky = sticky || crate::releases::guards_sticky_units(judge.fleetctl.as_deref());
     let change = Change::of([Edit::Move(unit.clone(), machine.clone())]);
     judge.admit(Change { sticky, ..change }).await?;
     let step = Step::new(unit.clone(), Action::Move).on(Some(&machine));
@@ -225,7 +192,7 @@ pub(crate) async fn put_machine(
         .map_err(|error| ApiError::registry("moving a unit", &error))?;
     Ok(super::operations::answer(
         &query,
-        api.begin_operation(operation).await?,
+        &api.begin_operation(operation).await?,
     ))
 }
 

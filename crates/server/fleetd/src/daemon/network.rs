@@ -14,7 +14,6 @@ use agent::Agent;
 use identity::NetworkKey;
 use members::ClusterHandle;
 use model::network::{Network, NetworkState};
-use model::protocol::CLOSED_NETWORK;
 use network::NetworkFiles;
 use network_plan::Mesh;
 use records::{AccessList, RecordKind, Registry};
@@ -112,12 +111,6 @@ impl NetworkMember {
         let Some(mesh) = self.lost_network(&list) else {
             return Ok(());
         };
-        let cluster = self.registry.snapshot(&[RecordKind::Machines]).await?;
-        if !mesh.network.closed && cluster.machine_without(CLOSED_NETWORK).is_some() {
-            // A machine of 1.4.0 may have disabled the network on purpose. That release does not
-            // record the time of the change, so record it now instead of restoring the network.
-            return records.change_network(&list, list.network).await.map(drop);
-        }
         tracing::warn!("the records have lost the network: writing it again, ports stay closed");
         let mut peers = BTreeMap::from_iter(
             mesh.others

@@ -132,10 +132,7 @@ fn reference_page_has_every_option() {
     let rows = OPTIONS.iter().map(|it| {
         let default = format!("`{}`", it.default).replace("``", "");
         let change = if it.reload { "reload" } else { "restart" };
-        format!(
-            "| `{}` | {default} |{} | {change} | {} |\n",
-            it.name, it.text, it.since
-        )
+        format!("| `{}` | {default} |{} | {change} |\n", it.name, it.text)
     });
     testkit::scenario::check_table(
         "reference/configuration.md",

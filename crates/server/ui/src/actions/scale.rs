@@ -80,11 +80,7 @@ pub(crate) async fn perform(
         no_wait: false,
         pending_seconds: 0,
     };
-    let Some(scaled) = visit.client.scale(template.name(), &request).await? else {
-        return Err(Error::conflict(
-            "This page scales once all machines run fleetd 1.3.0. Until then, use \"fleetctl scale\".",
-        ));
-    };
+    let scaled = visit.client.scale(template.name(), &request).await?;
     let mut steps = scaled.operation.steps.into_iter();
     match steps.find(|step| step.progress == Progress::Refused) {
         Some(step) => Err(Error::conflict(format!("{}: {}", step.unit, step.reason))),

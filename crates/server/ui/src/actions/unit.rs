@@ -13,7 +13,7 @@ use model::text::names;
 use model::{DesiredState, Verb};
 
 use super::desired_state::set_state;
-use super::{Action, Fields, check_role, confirmation, restart, warnings};
+use super::{Action, Fields, check_role, confirmation, warnings};
 use crate::Visit;
 use crate::diff::{Change, submission};
 use crate::error::{Error, Result};
@@ -249,12 +249,7 @@ pub(crate) async fn perform(
 }
 
 async fn order(client: &Client, verb: Verb, name: String) -> Result<()> {
-    let results = match client.order(verb, vec![name.clone()]).await {
-        Err(error) if error.is_unsupported() => {
-            return restart::without_order(client, verb, name).await;
-        }
-        response => response?.results,
-    };
+    let results = client.order(verb, vec![name.clone()]).await?.results;
     match results.iter().find_map(|it| client.put_error(it)) {
         Some(error) => Err(Error::conflict(format!(
             "Unable to {verb} {name}: {error}."

@@ -33,7 +33,7 @@ pub(crate) async fn get(
         unit.job && unit.desired_state != DesiredState::Inactive && !has_run.contains(&*unit.name)
     });
     let new = unit_row::rows(new, visit.now);
-    // an earlier release of fleetd does not know the request
+    // the runs are worth a page even without the timers
     let timers = visit.client.timers(&[]).await.unwrap_or_default().timers;
     let body = html! {
         div.title { h1 { "Jobs" } p.muted { "The last run of each job" } }

@@ -72,7 +72,7 @@ async fn view(visit: Visit, name: String, parameters: Parameters) -> Result<Page
     let rows = unit_row::rows(statuses, *now);
     let mut timers = lists.timers.clone();
     timers.retain(|timer| own.contains(&*timer.unit));
-    // a set has no deployment if an earlier release has created its units
+    // a set has no deployment if its units were stored without one
     let (history, shown) = match &set.deployment {
         Some(latest) => {
             let number = parameters.deployment.unwrap_or(latest.number);

@@ -104,11 +104,11 @@ impl Settings {
     }
 }
 
-/// Whether the cluster has a front. A release without that feature has none.
+/// Whether the cluster has a front.
 pub(super) async fn is_enabled(client: &Client) -> Result<bool> {
-    let front = client.front().if_supported().await;
+    let front = client.front().await;
     let front = front.context("Unable to find out whether the cluster has a front")?;
-    Ok(front.is_some_and(|front| front.settings.enabled))
+    Ok(front.settings.enabled)
 }
 
 const HELP: &str = "\
@@ -149,13 +149,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             error_page,
             web_ui,
         } => {
-            // a server of an earlier release would ignore these
-            if access_log.is_some() || error_page.is_some() {
-                client.capabilities().await?.require(
-                    model::protocol::SITE_OPTIONS,
-                    "--access-log or --error-page",
-                )?;
-            }
             let host = &host_name(host)?;
             let given = read(directives.as_slice())?;
             let directives = web_ui::directives(given, *web_ui, client, &front, host).await?;
@@ -215,7 +208,7 @@ fn host_of_url(url: &str) -> Option<&str> {
 /// Returns the host name in an argument, which may have a scheme as in `Domain=http://HOST`.
 ///
 /// A slash must not reach the server. It would answer that it has no such route, which the client
-/// takes for the answer of an earlier release.
+/// takes for the answer of fleet 1.0.
 fn host_name(argument: &str) -> Result<String> {
     if !argument.contains('/') {
         return Ok(argument.to_owned());
@@ -247,10 +240,6 @@ pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
         .await
         .context("Unable to enable the front")?;
     let front = crate::front::settled(client, None, |_| false).await?;
-    ensure!(
-        front.settings.ports() == settings.ports(),
-        "The front keeps its ports: other ports need Flotilla 1.5.0 on all machines"
-    );
     output::print(&describe(&front));
     ensure!(
         front

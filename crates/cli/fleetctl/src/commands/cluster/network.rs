@@ -14,7 +14,6 @@ use clap::{Args, Subcommand};
 use client::Client;
 use model::address::IpNetwork;
 use model::network::{UnitPorts, parse_range};
-use model::protocol::CLOSED_NETWORK;
 use model::requirements::PortRange;
 use terminal::{confirm, format, output, table, warnings};
 use tokio::time::{Instant, sleep};
@@ -117,12 +116,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 /// Enables the network, waits until it is active, and returns a line that says so. Disables the
 /// network again if its trial fails.
 pub(super) async fn enable(client: &Client, request: &NetworkRequest) -> anyhow::Result<String> {
-    if request.closed {
-        client
-            .capabilities()
-            .await?
-            .require(CLOSED_NETWORK, "a closed network")?;
-    }
     client
         .enable_network(request)
         .await

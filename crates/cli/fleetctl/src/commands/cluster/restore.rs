@@ -45,7 +45,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let mut backup = backup.with_context(|| format!("cannot read {path}"))?;
     // how many machines have a copy of the store now, and are members in the backup too
     let mut returning_copies = 0;
-    // ignore errors: an earlier fleetd lacks this route, and the restore reports a damaged backup
+    // ignore errors: the restore reports a damaged backup
     if let Ok(summary) = client.inspect_backup(backup.records.clone()).await {
         show(client, &summary).await;
         let copies = new_records::machines_with_copy(client).await;

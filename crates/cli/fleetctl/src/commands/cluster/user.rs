@@ -5,13 +5,12 @@ mod renew;
 
 use std::path::PathBuf;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use api_types::v2::{Role, User, UserRequest};
 use api_types::warning::{WarningKind, lost_login};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use identity::{KeyPair, check_user_name};
-use model::protocol::{CA_REPLACEMENT, LIMITED_USERS};
 use terminal::{output, table, warnings};
 
 use crate::args::{GlobalOptions, OutputFormat, values};
@@ -35,8 +34,6 @@ pub(crate) enum UserCommand {
     /// Give a user a new certificate, and write the user's file
     Renew(renew::Options),
     /// Remove a user and revoke the user's certificate
-    // these abbreviations are older than `renew`
-    #[command(aliases = ["r", "re"])]
     Remove {
         /// Name of the user
         name: String,
@@ -154,24 +151,12 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         "user {name} exists: remove it first with \"fleetctl cluster user remove {name}\", or \
          \"renew\" its certificate"
     );
-    if options.expires.is_some() {
-        // an earlier server would issue a certificate that never expires
-        let server = client.capabilities().await?;
-        server.require_of_server(CA_REPLACEMENT, "--expires")?;
-    }
     if let Some(namespace) = client.namespace().get()
         && options.namespaces.is_empty()
     {
         warnings::warn(&WarningKind::OutsideNamespace.says(format!(
             "{name} gets the whole cluster; to limit the user, add --namespaces {namespace}"
         )));
-    }
-    if !options.namespaces.is_empty() {
-        let cluster = client.capabilities().await?;
-        if cluster.protocol >= CA_REPLACEMENT && !cluster.has(LIMITED_USERS) {
-            warnings::warn(&WarningKind::EarlierRelease.says(format!(
-"machine {:.8} runs fleetd {}, which admits no limited user; upgrade it before {name} connects to it", cluster.oldest_machine_id, cluster.oldest_version)));
-        }
     }
     warnings::apply_cluster_policy(client).await;
     warnings::check(&[])?;
@@ -186,15 +171,6 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         .put_user(name, &request)
         .await
         .with_context(|| format!("Unable to add user {name}"))?;
-    // An earlier server ignores `--namespaces`, and has added a user for the whole cluster. Remove
-    // that user, and do not save the key.
-    if options.namespaces != created.namespaces {
-        let removed = client.remove_user(name).await;
-        removed.with_context(|| format!("Unable to remove user {name} again"))?;
-        bail!(
-            "Unable to add user {name}: this fleetd does not know --namespaces; upgrade it first"
-        );
-    }
     let (expires, replace) = (created.expires, false);
     file::compose(name, created, key_pair.key).save(&path, replace)?;
     output::print(&format!(
@@ -268,13 +244,6 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
             expiry(user),
         ]
     }));
-    if users
-        .iter()
-        .all(|user| user.expires.is_none() && !user.needs_certificate)
-    {
-        // drop the column EXPIRES, because scripts expect the two columns of earlier releases
-        rows.iter_mut().for_each(|row| drop(row.pop()));
-    }
     if users.iter().any(|user| !user.namespaces.is_empty()) {
         let cells = users
             .iter()

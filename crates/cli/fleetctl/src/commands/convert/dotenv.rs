@@ -95,7 +95,7 @@ impl ProjectEnv {
     fn changed_names(&self, values: &Values) -> Option<BTreeSet<String>> {
         let recorded = fs::read(self.record_path()).ok();
         let recorded = recorded.and_then(|text| serde_json::from_slice(&text).ok());
-        // a clone and a conversion by an earlier release have no digests, so the times decide
+        // a clone and a directory from before 1.7.0 have no digests, so the times decide
         let Some(recorded): Option<BTreeMap<String, Digest>> = recorded else {
             let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
             let converted = modified(&self.units.join(super::written::RECORD))?;

@@ -4,7 +4,6 @@ use anyhow::Context;
 use api_types::v2::VolumeAction;
 use clap::Args;
 use client::Client;
-use model::protocol::LOST_WRITES;
 use terminal::output;
 
 use crate::volumes;
@@ -26,8 +25,6 @@ Examples:
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let volume = options.volume.trim_end_matches('/').to_owned();
     let failed = || format!("Unable to acknowledge the failovers of {volume}");
-    let capabilities = client.capabilities().await.with_context(failed)?;
-    capabilities.require_of_server(LOST_WRITES, "volume acknowledge")?;
     let action = VolumeAction::Acknowledge {
         volume: volume.clone(),
     };

@@ -8,7 +8,6 @@ use anyhow::{Context, ensure};
 use api_types::v2::{VolumeAction, VolumeCandidate};
 use clap::Args;
 use client::Client;
-use model::protocol::SET_ASIDE;
 use terminal::{confirm, format, output};
 
 use super::replace::replace_data;
@@ -57,15 +56,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 }
 
 async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result<()> {
-    if options.wants_set_aside() {
-        client
-            .capabilities()
-            .await?
-            .require(SET_ASIDE, "a return to data that was set aside")?;
-    }
     let all = match client.volume_candidates(unit).await {
-        // A plain adoption works without the list, which an earlier release does not offer. If the
-        // unit is wrong, the adoption itself reports that.
+        // A plain adoption works without the list. If the unit is wrong, the adoption itself
+        // reports that.
         Err(_) if !options.wants_set_aside() && !options.dry_run => Vec::new(),
         listed => listed?.candidates,
     };

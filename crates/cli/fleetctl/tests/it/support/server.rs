@@ -42,25 +42,10 @@ pub(crate) enum Behavior {
     Normal,
     /// Streams end after their first items.
     ShortStreams,
-    /// The server has no routes for sets, as fleetd 1.1.0.
-    NoDeployments,
-    /// The server has no routes for operations, as fleetd 1.2.0.
-    NoOperations,
     /// The server accepts requests and does not respond.
     Silent,
     /// The server responds with this status code and message.
     Error(u16, String),
-}
-
-impl Behavior {
-    /// The `Server` header of the earlier release that the server imitates.
-    fn release(&self) -> Option<&'static str> {
-        match self {
-            Behavior::NoDeployments => Some("fleetd/1.1.0"),
-            Behavior::NoOperations => Some("fleetd/1.2.0"),
-            _ => None,
-        }
-    }
 }
 
 /// The state of a server.
@@ -124,23 +109,7 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     let body = body.collect().await.unwrap().to_bytes();
     let behavior = state.behavior.lock().unwrap().clone();
     match &behavior {
-        _ if behavior.release().is_some() && uri == "/fleet/v2/capabilities" => {
-            return error(404, "");
-        }
-        Behavior::NoDeployments if uri.starts_with("/fleet/v2/sets") => return error(404, ""),
-        Behavior::NoOperations if uri.contains("/units/") && uri.ends_with("/undo") => {
-            return error(404, "");
-        }
-        Behavior::NoOperations if uri.ends_with("/scale") || uri.contains("/operations") => {
-            return error(404, "");
-        }
-        Behavior::NoOperations if uri.contains("/rebalance") && head.method == "POST" => {
-            return error(405, "only GET supported against this resource");
-        }
-        Behavior::Normal
-        | Behavior::ShortStreams
-        | Behavior::NoDeployments
-        | Behavior::NoOperations => {}
+        Behavior::Normal | Behavior::ShortStreams => {}
         Behavior::Silent => std::future::pending().await,
         Behavior::Error(code, message) => return error(*code, message),
     }
@@ -150,15 +119,10 @@ async fn respond(request: Request<Incoming>, state: Arc<ServerState>) -> Respons
     {
         return response;
     }
-    let mut response = state
+    let response = state
         .cluster
         .respond(Request::from_parts(head, body.into()))
         .await;
-    if let Some(release) = behavior.release() {
-        response
-            .headers_mut()
-            .insert("server", release.parse().unwrap());
-    }
     if behavior == Behavior::ShortStreams {
         return response.map(|body| Body::from_stream(body.into_data_stream().take(1)));
     }

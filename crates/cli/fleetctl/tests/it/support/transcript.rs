@@ -14,8 +14,7 @@
 //! journal {"machineID":"...", ...}             adds a line to the journals
 //! response simulate {...}                      sets the response of API v2 for a path
 //! behavior error 503 no etcd                   makes the server respond with this error; other
-//!                                              values: silent, short-streams, no-deployments,
-//!                                              no-operations, normal
+//!                                              values: silent, short-streams, normal
 //! file hello.service                           writes a file; its lines follow, indented
 //!     [Service]
 //!     ExecStart=/bin/sleep 1d
@@ -275,8 +274,6 @@ fn parse_behavior(text: &str) -> Behavior {
     }
     match text {
         "normal" => Behavior::Normal,
-        "no-deployments" => Behavior::NoDeployments,
-        "no-operations" => Behavior::NoOperations,
         "silent" => Behavior::Silent,
         "short-streams" => Behavior::ShortStreams,
         _ => panic!("unknown behavior in a transcript: {text}"),

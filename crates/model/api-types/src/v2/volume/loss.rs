@@ -13,17 +13,15 @@ impl Volume {
         ))
     }
 
-    /// The protection; none if the data needs none. fleetd 1.3.0 tells only whether the units survive.
+    /// The protection; none if the data needs none. For an unknown level, `survives` decides.
     fn level(&self) -> Option<Level> {
-        let of_earlier_release = if self.survives {
+        let estimate = if self.survives {
             Level::Failover
         } else {
             Level::None
         };
         let has_data = self.is_managed() || self.stays_behind();
-        self.protection
-            .known()
-            .or(has_data.then_some(of_earlier_release))
+        self.protection.known().or(has_data.then_some(estimate))
     }
 
     /// Whether the units would wait for their data after some `failures` of machines at once.

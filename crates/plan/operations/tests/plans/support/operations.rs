@@ -43,7 +43,7 @@ impl TestOperations {
             ["request", kind, subject, ref steps @ ..] => {
                 let steps = steps.iter().map(|it| step(it)).collect();
                 let operation = Operation {
-                    number: self.test.cluster.next_operation_number().unwrap(),
+                    number: self.test.cluster.next_operation_number(),
                     ..Operation::new(kind.parse().unwrap(), subject, "", steps, now)
                 };
                 self.test

@@ -110,7 +110,6 @@ pub(crate) fn incident() -> impl Strategy<Value = String> {
         1 => text(r"unit [tw]@\.service inactive( OnFailure=(w|t)@5\.service)?"),
         1 => text(r"destroy [tw]@\.service"),
         1 => text(r"own-unit m[a-d] (a|t@|w@[123])\.service"),
-        1 => text("refuses-templates m[a-d]"),
         2 => text("machine m[a-d] zone=[123]"),
         2 => text("lose m[a-d]"),
         1 => text("metadata m[a-d] zone=[123]"),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use api_types::v2::{AlarmStatus, AlarmTarget};
 use axum::extract::State;
-use model::protocol::VAULT;
 
 use crate::Api;
 use crate::error::ApiError;
@@ -22,7 +21,6 @@ pub(crate) async fn put(
     body: JsonBody<AlarmTarget>,
 ) -> Result<NoContent, ApiError> {
     let (vault, target): (_, AlarmTarget) = (api.vault()?, body.read_small().await?);
-    api.capabilities().await?.require(VAULT, "alarms")?;
     alarms::test(&target).await.map_err(ApiError::conflict)?;
     alarms::set(&vault, Some(target))
         .await

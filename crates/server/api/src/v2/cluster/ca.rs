@@ -9,14 +9,12 @@ use identity::{Authority, retire_credential_key};
 use members::Caller;
 use model::UnknownFields;
 use model::ca_replacement::Phase;
-use model::protocol::CA_REPLACEMENT;
-use records::{AccessList, AuthorityRecord, CaReplacementRecord, NewAuthority, RecordKind};
+use records::{AuthorityRecord, CaReplacementRecord, NewAuthority};
 
 use super::{read_authority_record, unusable_authority, users};
 use crate::Api;
 use crate::author::Author;
 use crate::error::ApiError;
-use crate::releases;
 use crate::request::JsonBody;
 use crate::response::Json;
 
@@ -42,7 +40,6 @@ pub(crate) async fn post(
             let (generation, user) = (replacement.generation, None);
             return Ok(Json::of(&ReplaceCaResponse { generation, user }));
         }
-        check_releases(&api, &list).await?;
         // the front's keys may have leaked too; this request waits until the CA has been replaced
         super::front::request_new_keys(&api, list.ca_generation()).await?;
         let old = read_authority_record(cluster).await?;
@@ -72,15 +69,6 @@ pub(crate) async fn post(
             return Ok(Json::of(&ReplaceCaResponse { generation, user }));
         }
     }
-}
-
-/// Refuses while a machine runs an earlier release, which would be locked out with the old CA.
-async fn check_releases(api: &Api, list: &AccessList) -> Result<(), ApiError> {
-    let mut records = api.read_records(&[RecordKind::Machines]).await?;
-    records
-        .machines
-        .retain(|id, _| list.members.contains_key(id));
-    Ok(releases::require(&records, CA_REPLACEMENT, "a new CA")?)
 }
 
 /// Creates the CA that replaces `old`, and its records.

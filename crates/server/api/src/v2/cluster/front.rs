@@ -8,8 +8,6 @@ use axum::http::{StatusCode, Uri};
 use front_plan::{Front, Key, KeyReplacement, Orders, OwnSite, PREFIX, Records, SiteOptions};
 use model::domain::Domain;
 use model::limits::SITE;
-use model::protocol::SITE_OPTIONS;
-use model::protocol::{FRONT_PORTS, VAULT};
 use model::requirements::Expression;
 
 use super::traffic;
@@ -64,14 +62,6 @@ pub(crate) async fn put(
     body: JsonBody<FrontSettings>,
 ) -> Result<NoContent, ApiError> {
     let settings = body.read().await?;
-    if settings.enabled {
-        api.capabilities().await?.require(VAULT, "the front")?;
-    }
-    if settings.enabled && settings.http_port.or(settings.https_port).is_some() {
-        api.capabilities()
-            .await?
-            .require(FRONT_PORTS, "another port of the front")?;
-    }
     check(&settings).map_err(invalid)?;
     let next = Records {
         settings: Some(settings.clone()),
@@ -141,11 +131,6 @@ pub(crate) async fn put_site(
         access_log,
         error_page,
     } = body.read().await?;
-    if access_log.is_some() || error_page.is_some() {
-        api.capabilities()
-            .await?
-            .require(SITE_OPTIONS, "an access log or an error page")?;
-    }
     SITE.check(
         directives
             .iter()

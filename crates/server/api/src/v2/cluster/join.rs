@@ -161,10 +161,7 @@ fn check_network_peer(
     let peers = Vec::from_iter(others.filter_map(|other| list.peer(other)));
     let (range, key) = (network.range, &request.network_key);
     if !NetworkKey::is_valid(key) || peers.iter().any(|peer| peer.key == *key) {
-        Err(
-            "the cluster has a network, and this machine has no key for it; install 1.4.0 or later"
-                .to_owned(),
-        )
+        Err("the cluster has a network, and this machine has no key of its own for it".to_owned())
     } else if let Some(ip) = request
         .own_addresses
         .iter()

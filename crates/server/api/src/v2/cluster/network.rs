@@ -11,14 +11,14 @@ use axum::extract::State;
 use model::address::address_of_service;
 use model::condition::Subject;
 use model::network::{DEFAULT_RANGE, Network, UnitPorts, parse_range};
-use model::{Cluster, Machine, MachineId, protocol};
+use model::{Cluster, Machine, MachineId};
 use records::{AccessList, RecordKind};
 use unitfile::UnitName;
 
+use crate::Api;
 use crate::error::ApiError;
 use crate::request::JsonBody;
 use crate::response::{Json, NoContent};
-use crate::{Api, releases};
 
 pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Json<NetworkStatus>, ApiError> {
     let list = read_list(&api).await?;
@@ -38,7 +38,7 @@ pub(crate) async fn put(
             .read_records(&[RecordKind::Machines, RecordKind::Conditions])
             .await?;
         let mut network = match list.network {
-            None => new_network(&request, &list, &cluster)?,
+            None => new_network(&request, &list)?,
             Some(Network { range, .. })
                 if request.range.is_some_and(|requested| requested != range) =>
             {
@@ -62,14 +62,9 @@ pub(crate) async fn put(
     }
 }
 
-fn new_network(
-    request: &NetworkRequest,
-    list: &AccessList,
-    cluster: &Cluster,
-) -> Result<Network, ApiError> {
+fn new_network(request: &NetworkRequest, list: &AccessList) -> Result<Network, ApiError> {
     let range = parse_range(&request.range.unwrap_or(DEFAULT_RANGE).to_string());
     let range = range.map_err(|error| ApiError::bad_request(format!("range: {error}")))?;
-    releases::require(cluster, protocol::NETWORK, "the network")?;
     // check the members' addresses here, because a machine that is off cannot report a collision
     let mut members = list.members.values();
     if let Some(member) =
@@ -91,7 +86,6 @@ fn new_network(
 /// machine would block its own services. Only a machine that cannot tell has the condition
 /// `Listeners`.
 fn ensure_closable(cluster: &Cluster) -> Result<(), ApiError> {
-    releases::require(cluster, protocol::CLOSED_NETWORK, "a closed network")?;
     for id in cluster.machines.keys() {
         if let Some(found) = cluster.condition(id, &Subject::Listeners) {
             return Err(ApiError::conflict(format!(
@@ -179,14 +173,8 @@ fn describe_machine(list: &AccessList, cluster: &Cluster, machine: &Machine) -> 
     let (peer, state) = (list.peer(&machine.id), machine.network.as_deref());
     let silent = state.iter().flat_map(|state| &state.unreachable);
     let problem = match state {
-        _ if is_closed && !machine.protocols.include(protocol::CLOSED_NETWORK) => {
-            "it runs an earlier release, and undeclared ports are open; upgrade it"
-        }
         Some(state) => &state.problem,
         None if list.network.is_none() => "",
-        None if !machine.protocols.include(protocol::NETWORK) => {
-            "it runs an earlier release, and its ports are open; upgrade it"
-        }
         None if peer.is_none() => {
             "it has no address; it must be a member, and the range must have room"
         }

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use api_types::v2::PreferredNetwork;
 use axum::extract::State;
-use model::protocol::NETWORK;
 use records::{MemberRecord, RecordKind};
 
+use crate::Api;
 use crate::error::ApiError;
 use crate::request::JsonBody;
 use crate::response::NoContent;
-use crate::{Api, releases};
 
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
@@ -20,7 +19,6 @@ pub(crate) async fn put(
     let records = &api.cluster()?.records;
     let PreferredNetwork { network } = body.read_small().await?;
     let cluster = api.read_records(&[RecordKind::Machines]).await?;
-    releases::require(&cluster, NETWORK, "a preferred network")?;
     if let Some(network) = network {
         path_check::ensure_shared(cluster.machines.values(), network)
             .map_err(ApiError::conflict)?;

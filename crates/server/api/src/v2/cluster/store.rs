@@ -26,8 +26,7 @@ pub(crate) async fn backup(State(api): State<Arc<Api>>) -> Result<Binary, ApiErr
     Ok(Binary(backup))
 }
 
-/// `POST /fleet/v2/cluster/inspect-backup` describes a backup. It has its own route, because an
-/// earlier release would ignore a new parameter of `restore`, and restore the backup.
+/// `POST /fleet/v2/cluster/inspect-backup` describes a backup.
 pub(crate) async fn inspect(
     State(api): State<Arc<Api>>,
     body: Body,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use api_types::warning::Strictness;
 use axum::extract::State;
-use model::protocol::STRICT_CLUSTER;
 
 use crate::Api;
 use crate::error::ApiError;
@@ -21,10 +20,6 @@ pub(crate) async fn put(
     body: JsonBody<Strictness>,
 ) -> Result<NoContent, ApiError> {
     let Strictness { strict } = body.read_small().await?;
-    if strict {
-        let cluster = api.capabilities().await?;
-        cluster.require(STRICT_CLUSTER, "a strict cluster")?;
-    }
     let written = api.registry.set_strict(strict).await;
     written.map_err(|error| ApiError::registry("setting the strictness", &error))?;
     Ok(NoContent)

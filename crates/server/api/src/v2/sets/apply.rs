@@ -13,8 +13,7 @@ use members::{Caller, Denied};
 use model::credentials::used_credentials;
 use model::deployment::{DataTask, Refused};
 use model::limits::DIRECTORY_REQUEST;
-use model::protocol::{CANARIES, DEPLOYMENTS};
-use model::requirements::{ADDRESS, SECTION, required_releases};
+use model::requirements::{ADDRESS, DOMAIN, SECTION};
 use model::{Cluster, DesiredState};
 use records::CredentialValue;
 use unit_directory::{Environment, KnownCredentials, Plan, Refusal, UnitDirectory};
@@ -25,7 +24,6 @@ use crate::author::Author;
 use crate::error::ApiError;
 use crate::judge::Judge;
 use crate::reach::Reach;
-use crate::releases;
 use crate::request::JsonBody;
 use crate::response::{Json, NoContent};
 use crate::rules::{ChangedUnit, UnitChange, check_addresses};
@@ -76,13 +74,7 @@ pub(crate) async fn plan(
         caller,
         judge.for_dry_run(is_dry_run),
     )?;
-    let cluster = api.current_records().await?;
-    let unsupported = check_releases(&cluster).err();
-    let mut described = submission.plan(&api, cluster).await?.described;
-    if let Some(error) = unsupported {
-        described.without_deployment(&error.message);
-    }
-    Ok(Json::of(&described))
+    submission.answer(&api, is_dry_run).await
 }
 
 /// `POST /fleet/v2/sets/NAME/deployments`
@@ -213,7 +205,6 @@ impl Submission {
     async fn record(&self, api: &Api) -> Result<v2::Plan, ApiError> {
         for _ in 0..MAX_ATTEMPTS {
             let cluster = api.current_records().await?;
-            check_releases(&cluster)?;
             let planned = self.plan(api, cluster).await?;
             let plan = &planned.plan.deployment;
             check_files(api, &planned).await?;
@@ -238,9 +229,6 @@ impl Submission {
     /// Plans the deployment, and checks the caller's namespaces, the addresses and the admission
     /// rules. Writes nothing.
     async fn plan(&self, api: &Api, cluster: Arc<Cluster>) -> Result<Planned, ApiError> {
-        if matches!(&self.source, Source::Directory(request) if request.canary) {
-            releases::require(&cluster, CANARIES, "--canary")?;
-        }
         let credentials = KnownCredentials::new(api.latest_credentials().await?);
         let origin = Origin {
             id: uuid::Uuid::new_v4().simple().to_string().into(),
@@ -264,7 +252,7 @@ impl Submission {
             }
         };
         self.check_namespaces(&plan)?;
-        check_addresses_and_options(api, &self.set, &plan, &cluster)?;
+        check_addresses_and_domains(api, &self.set, &plan, &cluster)?;
         let warnings = self
             .judge
             .verdict(self.change_to_judge(&plan), plan.findings.clone())
@@ -430,11 +418,6 @@ impl Submission {
     }
 }
 
-/// Refuses a deployment while a machine of an earlier release may become the leader.
-fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
-    releases::require(cluster, DEPLOYMENTS, "deployments").map_err(releases::left_to_client)
-}
-
 /// Refuses new versions whose files are not on enough machines.
 async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
     let plan = &planned.plan.deployment;
@@ -477,9 +460,8 @@ async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError
     }
 }
 
-/// Refuses addresses that belong to a machine, or to a unit that stays, and options that a machine
-/// of an earlier release would ignore.
-fn check_addresses_and_options(
+/// Refuses addresses and domains that belong to a machine, or to a unit that stays.
+fn check_addresses_and_domains(
     api: &Api,
     set: &str,
     plan: &Plan,
@@ -488,10 +470,8 @@ fn check_addresses_and_options(
     let plan = &plan.deployment;
     let mut files = plan.files.values();
     let needs_check = |file: &UnitFile| {
-        let mut releases = required_releases(file).into_iter();
-        let has_address = file.values(SECTION, ADDRESS).next().is_some();
-        // a deployment needs the protocol `DEPLOYMENTS` anyway, so only later options matter
-        has_address || releases.any(|(_, release)| release.protocol() > DEPLOYMENTS)
+        let has = |option| file.values(SECTION, option).next().is_some();
+        has(ADDRESS) || has(DOMAIN)
     };
     if !files.any(|file| needs_check(file)) {
         return Ok(());

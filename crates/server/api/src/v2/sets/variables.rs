@@ -7,7 +7,6 @@ use api_types::v2::{Variable, VariablesRequest};
 use axum::extract::{Path, State};
 use deployment_plan::Origin;
 use model::Cluster;
-use model::protocol::VARIABLES;
 use records::CredentialValue;
 use unit_directory::{Environment, KnownCredentials, Plan};
 
@@ -15,7 +14,7 @@ use crate::error::ApiError;
 use crate::reach::Reach;
 use crate::response::Json;
 use crate::v2::credentials::failed;
-use crate::{Api, releases, worker};
+use crate::{Api, worker};
 
 /// `GET /fleet/v2/sets/NAME/variables`
 pub(crate) async fn list(
@@ -45,7 +44,6 @@ pub(super) async fn plan(
     cluster: Arc<Cluster>,
     credentials: KnownCredentials,
 ) -> Result<(Plan, Vec<CredentialValue>), ApiError> {
-    releases::require(&cluster, VARIABLES, "a change of single variables")?;
     let mut environment = Environment::new(&cluster, set, &credentials);
     read_values(api, reach, &mut environment).await?;
     let (request, records) = (request.clone(), Arc::clone(&cluster));

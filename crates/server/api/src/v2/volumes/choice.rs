@@ -5,7 +5,7 @@
 
 use api_types::v2::{VolumeAction, VolumeCandidate, VolumeCandidates, VolumeState};
 use model::volume::{VolumeName, Volumes};
-use model::{Cluster, Machine, MachineId, Requirements};
+use model::{Cluster, MachineId, Requirements};
 use unitfile::UnitName;
 use volume_plan::{Location, choose_machine, find_states, machine_for_new_data};
 
@@ -37,14 +37,12 @@ pub(super) fn choose(
         }
         // without a unit, the list comes from the records, which every machine can read
         VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
-        // prefer the holder, which writes the record about backups, if its release can do this
+        // prefer the holder, which writes the record about backups
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
             let holder = VolumeUser::find(cluster, unit)
                 .ok()
                 .and_then(|user| user.holder());
-            let is_able =
-                |machine: &Machine| machine.protocols.include(model::protocol::VOLUME_VERIFY);
-            let online = holder.filter(|id| cluster.machines.get(*id).is_some_and(is_able));
+            let online = holder.filter(|id| cluster.machines.contains_key(*id));
             selected.unwrap_or_else(|| online.unwrap_or(here).clone())
         }
         // a unit that does not exist has no requirements by which to choose a machine
@@ -57,11 +55,6 @@ pub(super) fn choose(
         }
         VolumeAction::AdoptOld { unit, .. } => {
             VolumeUser::find(cluster, unit)?;
-            crate::releases::require(
-                cluster,
-                model::protocol::SET_ASIDE,
-                "a return to data that was set aside",
-            )?;
             selected.ok_or_else(|| ApiError::bad_request("machineID is missing"))?
         }
         VolumeAction::Backup { unit } => {

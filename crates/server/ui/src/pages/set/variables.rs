@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::Visit;
 use crate::links::set_path;
 
-/// Returns nothing if the set has no variables, or a machine has an earlier release.
+/// Returns nothing if the set has no variables, or they cannot be read.
 pub(super) async fn section(visit: &Visit, set: &str) -> Markup {
     let variables = visit.client.variables(set).await.unwrap_or_default();
     html! {

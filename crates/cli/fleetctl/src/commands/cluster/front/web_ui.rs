@@ -58,7 +58,7 @@ fn directive(web_ui: Option<&WebUi>, host: &str) -> Result<String> {
     let WebUi { listen, .. } = web_ui.filter(|it| it.is_at(&name)).with_context(|| {
         format!(
             "The web UI is not at {host}: set web_url=https://{name} in /etc/fleet/fleet.conf of every \
-             machine, and restart fleet; this needs Flotilla 1.7.0"
+             machine, and restart fleet"
         )
     })?;
     let ip = match listen {

@@ -1,7 +1,8 @@
-//! Compares the command line with that of each release.
+//! Compares the command line with that of the previous release.
 //!
-//! `tests/command-lines/RELEASE.txt` has a line for each command, option and argument (`#1`) that the
-//! release has added or changed. A line has the form `SUBJECT: WORD...`, such as
+//! The file of that release in `tests/command-lines` has a line for each command, option and argument
+//! (`#1`). The file of the present version has the lines that are new or changed. A line has the form
+//! `SUBJECT: WORD...`, such as
 //! `fleetctl events --lines: -n default=50 value`. Its words say what a script may rely on:
 //!
 //! | word | meaning |
@@ -12,7 +13,7 @@
 //! | `=json` | one of the permitted values; without such words, any value is permitted |
 //! | `alone` | the command needs no subcommand |
 //!
-//! `UPDATE=1 cargo test -p fleetctl --bins releases` writes the file of the present version only.
+//! `UPDATE=1 cargo test -p fleetctl --bins previous_release` writes only the present file.
 
 #![allow(clippy::unwrap_used)]
 

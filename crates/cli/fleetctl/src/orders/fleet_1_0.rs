@@ -1,7 +1,8 @@
-//! Stops and restarts units in a cluster before 1.2.0, which knows no [orders](crate::orders). A
-//! restart sets the desired state to `loaded`, waits, and sets it to `launched`.
+//! Stops and restarts units through a server of fleet 1.0, which knows no [orders](super).
+//! A restart sets the desired state to `loaded`, waits, and sets it to `launched`.
 //!
-//! fleet 1.0 does not wait until a unit has stopped, so that its restart often does nothing.
+//! The client of fleet 1.0 does not wait until a unit has stopped, so that its restart often
+//! does nothing.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -25,7 +26,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// Restarts or stops units. The first failure ends a restart. Returns the names of the units that
 /// failed; the failures have been reported.
-pub(crate) async fn carry_out(
+pub(super) async fn carry_out(
     client: &Client,
     verb: Verb,
     units: &[UnitStatus],
@@ -33,7 +34,7 @@ pub(crate) async fn carry_out(
 ) -> anyhow::Result<HashSet<String>> {
     if verb == Verb::Restart && units.len() > 1 {
         warnings::warn(&WarningKind::EarlierRelease.says(
-            "until all machines run fleetd 1.2.0, a restart does not wait for \
+            "with a server of fleet 1.0, a restart does not wait for \
              UpdateSettleSec=, and an interruption leaves a unit stopped",
         ));
     }

@@ -8,4 +8,5 @@ pub mod parsed_file;
 pub mod program;
 pub mod readable;
 pub mod state_file;
+pub mod task;
 pub mod time;

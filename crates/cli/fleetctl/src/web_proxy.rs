@@ -76,7 +76,7 @@ impl Proxy {
             let (proxy, user) = (self.clone(), peer::user_of(peer, self.address));
             let service = service_fn(move |request| proxy.clone().respond(request, user));
             let mut server = http1::Builder::new();
-            tokio::spawn(
+            os::task::spawn(
                 server
                     .timer(TokioTimer::new())
                     .serve_connection(TokioIo::new(stream), service),

@@ -30,7 +30,7 @@ impl SshStderr {
         mut stderr: impl AsyncRead + Unpin + Send + 'static,
     ) -> JoinHandle<()> {
         let messages = self.clone();
-        tokio::spawn(async move {
+        os::task::spawn(async move {
             let mut chunk = [0; 4096];
             while let Ok(length @ 1..) = stderr.read(&mut chunk).await {
                 messages.receive(&String::from_utf8_lossy(&chunk[..length]));

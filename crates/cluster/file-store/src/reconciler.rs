@@ -261,7 +261,7 @@ impl Reconciler {
             tracked.fetching = Some(self.contents.usage().bytes);
             let contents = self.contents.clone();
             let fetch = async move { contents.fetch(manifest).await.map(drop) };
-            let task = AbortOnDropHandle::new(tokio::spawn(fetch));
+            let task = AbortOnDropHandle::new(os::task::spawn(fetch));
             let outcome = task.map(move |joined| match joined {
                 Ok(result) => (manifest, result.map_err(|error| error.to_string())),
                 Err(error) => (manifest, Err(error.to_string())),

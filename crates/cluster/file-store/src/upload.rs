@@ -155,7 +155,7 @@ impl Contents {
         if gathered.is_none() && !sources.is_empty() {
             let done = gathered.insert(CancellationToken::new()).clone();
             let (contents, manifest, missing) = (self.clone(), manifest.clone(), missing.to_vec());
-            tokio::spawn(async move {
+            os::task::spawn(async move {
                 let _signal_done_on_exit = done.drop_guard();
                 // ignore a failure: the client sends whatever is still missing
                 _ = contents

@@ -69,7 +69,7 @@ impl CurrentAccessList {
         }
         let (file, saved) = (self.file.clone(), list.clone());
         let write = move || os::file::replace_durably(&file, serde_json::to_vec(&saved)?, 0o600);
-        let written = tokio::task::spawn_blocking(write).await;
+        let written = os::task::spawn_blocking(write).await;
         if let Ok(Err(error)) = written {
             let file = self.file.display();
             tracing::warn!(%file, %error, "saving the access list failed: retrying when it changes");

@@ -28,6 +28,6 @@ impl BackupRecords {
 impl Drop for BackupRecords {
     fn drop(&mut self) {
         let store = self.store.clone();
-        tokio::spawn(async move { store.close().await });
+        os::task::spawn(async move { store.close().await });
     }
 }

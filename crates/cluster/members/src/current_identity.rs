@@ -108,7 +108,7 @@ impl CurrentIdentity {
         change: impl FnOnce(&Path) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), Error> {
         let this = self.clone();
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = os::task::spawn_blocking(move || {
             let _exclusive = this.files.lock();
             change(&this.directory)?;
             if let Some(identity) = MachineIdentity::load(&this.directory)? {

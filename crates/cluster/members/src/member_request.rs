@@ -135,7 +135,7 @@ async fn send_with_window(
         .handshake(TokioIo::new(stream))
         .await
         .map_err(io::Error::other)?;
-    let connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let connection = AbortOnDropHandle::new(os::task::spawn(connection));
     let response = timeout(RESPONSE_TIMEOUT, sender.send_request(request))
         .await?
         .map_err(io::Error::other)?;

@@ -32,7 +32,7 @@ pub async fn return_released() {
             returned_at = Instant::now();
             RELEASED.store(0, Ordering::Relaxed);
             // fails only if the runtime stops
-            let _ = tokio::task::spawn_blocking(trim).await;
+            let _ = os::task::spawn_blocking(trim).await;
         }
     }
 }

@@ -34,7 +34,7 @@ pub fn open_test_port() -> io::Result<TestPort> {
         .rev()
         .find_map(|it| Some((it, listen_on_all(it).ok()?)));
     let (number, listener) = free.ok_or(ErrorKind::AddrInUse)?;
-    tokio::spawn(timeout(LIFETIME, echo(listener)));
+    os::task::spawn(timeout(LIFETIME, echo(listener)));
     Ok(TestPort {
         number,
         firewall: firewall(),

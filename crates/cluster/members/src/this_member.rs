@@ -123,7 +123,7 @@ impl ThisMember {
             access_list,
             connector,
             own_address: watch::Sender::default(),
-            _refresh: AbortOnDropHandle::new(tokio::spawn(refresh)),
+            _refresh: AbortOnDropHandle::new(os::task::spawn(refresh)),
         }))
     }
 
@@ -173,6 +173,6 @@ impl ThisMember {
             own_address: self.own_address.subscribe(),
             network: None,
         };
-        AbortOnDropHandle::new(tokio::spawn(async move { match search.run().await {} }))
+        AbortOnDropHandle::new(os::task::spawn(async move { match search.run().await {} }))
     }
 }

@@ -36,7 +36,7 @@ const MAX_PULSES: usize = 16;
 /// Answers the beats of a client.
 pub(crate) fn attach(node: Arc<Node>, beats: Streaming<Beat>) -> ReceiverStream<Pulse> {
     let (pulses, stream) = mpsc::channel(MAX_PULSES);
-    tokio::spawn(async move {
+    os::task::spawn(async move {
         let (mut name, invitation) = (String::new(), Arc::default());
         let answer = answer_beats(&node, beats, &pulses, &mut name, &invitation);
         node.closing.run_until_cancelled(answer).await;

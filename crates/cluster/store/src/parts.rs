@@ -132,7 +132,7 @@ impl Store {
             quota_exceeded: quota_exceeded.unwrap_or_default(),
             silent_members: watch::Sender::default(),
         });
-        tokio::spawn(Arc::clone(&shared).run(options));
+        os::task::spawn(Arc::clone(&shared).run(options));
         Store { shared }
     }
 }

@@ -84,14 +84,14 @@ impl Replica {
         let connect = Arc::clone(&cluster.connect);
         let peers = GrpcPeers::new(identity.cluster_id, member.registration(), connect);
         let started = Self::start(member, log, Arc::new(peers)).await?;
-        tokio::spawn(keep_registered(Arc::clone(&started.node)));
+        os::task::spawn(keep_registered(Arc::clone(&started.node)));
         let (sender, left_behind) = latch::channel(None);
         let replica = Self {
             left_behind,
             reach: Some(Arc::new(cluster.clone())),
             ..started
         };
-        tokio::spawn(
+        os::task::spawn(
             replica
                 .clone()
                 .follow_incarnations(cluster.patience, sender),
@@ -135,7 +135,7 @@ impl Replica {
             }
         };
         let (sender, end) = latch::channel(None);
-        tokio::spawn(run(Arc::clone(&node), raft_loop.run(), sender));
+        os::task::spawn(run(Arc::clone(&node), raft_loop.run(), sender));
         Ok(Self {
             node,
             end,
@@ -152,7 +152,7 @@ pub(crate) async fn run(
     raft_loop: impl Future<Output = Result<(), Error>> + Send + 'static,
     end: latch::Sender<Option<End>>,
 ) {
-    let ended = match tokio::spawn(raft_loop).await {
+    let ended = match os::task::spawn(raft_loop).await {
         Ok(ended) => ended,
         Err(died) => Err(Error::Panicked {
             reason: died.try_into_panic().map_or_else(

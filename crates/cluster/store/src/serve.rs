@@ -83,7 +83,7 @@ impl Store {
         let (listener, connections) = mpsc::unbounded_channel();
         let incoming = UnboundedReceiverStream::new(connections);
         let (store, never) = (self.clone(), std::future::pending());
-        tokio::spawn(serve(Server::builder(), store, incoming, never));
+        os::task::spawn(serve(Server::builder(), store, incoming, never));
         let connector = tower::service_fn(move |_: Uri| {
             let connection = connect(&listener).map(TokioIo::new);
             async move { connection }
@@ -120,7 +120,7 @@ impl Store {
             parts::Server::Copy(replica) => {
                 let ended = closing.child_token();
                 let (ending, node) = (ended.clone(), Arc::clone(&replica.node));
-                tokio::spawn(async move {
+                os::task::spawn(async move {
                     tokio::select! {
                         () = ending.cancelled() => {}
                         () = node.closing.cancelled() => ending.cancel(),

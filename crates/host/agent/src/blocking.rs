@@ -11,7 +11,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 ) -> Result<T, tokio::task::JoinError> {
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::CurrentThread => Ok(work()),
-        _ => tokio::task::spawn_blocking(work).await,
+        _ => os::task::spawn_blocking(work).await,
     }
 }
 

@@ -116,7 +116,7 @@ impl Executor for Agent {
                     text,
                 }),
             };
-            tokio::spawn(async move {
+            os::task::spawn(async move {
                 let run = |killed| self.run_command(command, &version, killed);
                 Box::pin(relay::relay(streams, input, output, run)).await;
             });
@@ -132,7 +132,7 @@ impl Executor for Agent {
     ) -> Result<(), ExecError> {
         let (streams, process) = build::start(namespace).map_err(|error| ExecError::of(&error))?;
         tracing::info!("building an image");
-        tokio::spawn(relay::relay(streams, input, output, |killed| {
+        os::task::spawn(relay::relay(streams, input, output, |killed| {
             build::wait(process, killed)
         }));
         Ok(())

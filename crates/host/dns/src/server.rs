@@ -112,7 +112,7 @@ pub async fn serve(files: &NameFiles, role: Role, stop: CancellationToken) -> io
                 .spawn(server.clone().accept(TcpListener::from_std(socket)?));
         }
     }
-    tokio::spawn(notify_watchdog());
+    os::task::spawn(notify_watchdog());
     server.stopping.cancelled().await;
     server.tasks.close();
     let _ = timeout(STOP_TIMEOUT, server.tasks.wait()).await;
@@ -133,7 +133,7 @@ impl Server {
         let wait = || {
             let server = self.clone();
             // continues after the wait: fleetd may be down
-            let request = tokio::spawn(async move {
+            let request = os::task::spawn(async move {
                 let mut pause = FIRST_ZONE_POLL;
                 while server.zone.get().is_none() {
                     // opening this file is the request

@@ -22,8 +22,9 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use os::command;
 use os::program::{Command, NO_LIMIT, Run};
+use os::task::spawn_blocking;
 use systemd::Bus;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use unitfile::UnitName;
 
 use self::pause::Pauses;

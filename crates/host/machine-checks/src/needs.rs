@@ -13,8 +13,8 @@ use model::condition::{Condition, Subject};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Group, User};
 use os::program::Task;
+use os::task::spawn_blocking;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// Maximum time for a file system or a directory service.

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use model::condition::{Cause, Condition};
 use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
+use os::task::spawn_blocking;
 use socket2::{Domain, Socket, Type};
-use tokio::task::spawn_blocking;
 
 /// Long enough for one lost packet.
 const LIMIT: Duration = Duration::from_secs(2);

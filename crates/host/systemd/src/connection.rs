@@ -105,7 +105,7 @@ pub(crate) async fn open(
         references: Mutex::default(),
         changes: Arc::default(),
     });
-    let task = tokio::spawn(handle_signals(Arc::clone(&shared), signals));
+    let task = os::task::spawn(handle_signals(Arc::clone(&shared), signals));
     Ok((shared, task))
 }
 

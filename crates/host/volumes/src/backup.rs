@@ -99,7 +99,7 @@ impl Volumes {
         let id_and_text = (made.backup.id.clone(), made.text.clone());
         // delete expired backups in the background, still under the locks; the first backup of a
         // day also frees their space
-        tokio::spawn(async move {
+        os::task::spawn(async move {
             if let Err(error) = volumes.thin_out(&unit, &made, is_new_day).await {
                 tracing::warn!(%unit, %error, "cannot thin out backups");
             }

@@ -46,7 +46,7 @@ impl Volumes {
                 running.retain(|(step, _)| due.contains(step));
                 for step in due {
                     if running.iter().all(|(started, _)| *started != step) {
-                        let task = tokio::spawn(self.clone().complete_step(step.clone()));
+                        let task = os::task::spawn(self.clone().complete_step(step.clone()));
                         running.push((step, AbortOnDropHandle::new(task)));
                     }
                 }

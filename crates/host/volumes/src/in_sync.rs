@@ -44,7 +44,7 @@ impl Volumes {
             tasks.retain(|key, _| held.contains(key));
             for key in held {
                 tasks.entry(key).or_insert_with_key(|(name, _, max_loss)| {
-                    AbortOnDropHandle::new(tokio::spawn(
+                    AbortOnDropHandle::new(os::task::spawn(
                         self.clone().watch_lag(name.clone(), *max_loss),
                     ))
                 });

@@ -18,7 +18,7 @@ use model::volume::{
     DATA_DIRECTORY, Inventory, InventoryEntry, STATE_DIRECTORY, VolumeName, VolumeRecords,
 };
 use os::file_watch::{AddWatchFlags, FileWatch};
-use tokio::task::spawn_blocking;
+use os::task::spawn_blocking;
 use tokio::time::sleep;
 use volume_plan::space::Space;
 

@@ -103,7 +103,7 @@ impl Ledger {
         if entries != *self.entries.borrow() {
             let (path, text) = (self.path.clone(), serde_json::to_vec_pretty(&entries)?);
             let written =
-                tokio::task::spawn_blocking(move || replace_durably(&path, text, 0o644)).await?;
+                os::task::spawn_blocking(move || replace_durably(&path, text, 0o644)).await?;
             written.map_err(|error| self.error("write", &error))?;
             self.entries.send_replace(entries);
         }

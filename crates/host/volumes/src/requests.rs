@@ -80,7 +80,7 @@ impl Volumes {
     /// Carries out a request on this machine, even if its client leaves.
     pub fn carry_out(&self, action: VolumeAction, author: String) -> mpsc::Receiver<VolumeReply> {
         let ((sender, replies), volumes) = (mpsc::channel(4), self.clone());
-        tokio::spawn(async move {
+        os::task::spawn(async move {
             let progress = ProgressSender(Some(sender));
             let result = Box::pin(volumes.serve(action, &author, &progress)).await;
             volumes.disks_changed.notify_one();

@@ -170,7 +170,7 @@ impl Task {
     ) -> Result<impl Stream<Item = io::Result<Vec<u8>>> + use<>> {
         let mut running = self.serve().await?;
         let to_task = running.input.take().context("no pipe")?;
-        let feeding = AbortOnDropHandle::new(tokio::spawn(pass_on(input, to_task)));
+        let feeding = AbortOnDropHandle::new(os::task::spawn(pass_on(input, to_task)));
         let chunks = stream::try_unfold((running, feeding), |(mut running, feeding)| async move {
             let chunk = running.output.fill_buf().await?.to_vec();
             running.output.consume(chunk.len());

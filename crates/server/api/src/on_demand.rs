@@ -42,7 +42,7 @@ impl<T: Send + Sync + 'static> OnDemand<T> {
             let value = Arc::new(create());
             slot.value = Arc::downgrade(&value);
             let keep = keep_while_used(Arc::clone(&value), Arc::clone(&self.slot));
-            tokio::spawn(self.closing.clone().run_until_cancelled_owned(keep));
+            os::task::spawn(self.closing.clone().run_until_cancelled_owned(keep));
             value
         })
     }

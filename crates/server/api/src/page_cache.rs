@@ -105,7 +105,7 @@ impl<T: Clone + Send + Sync + 'static> PageCache<T> {
         }
         lists.push(list);
         let lists = Arc::clone(&self.0);
-        tokio::spawn(async move {
+        os::task::spawn(async move {
             sleep(MAX_IDLE).await;
             lists.lock().retain(|list| list.since.elapsed() < MAX_IDLE);
         });

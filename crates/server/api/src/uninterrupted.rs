@@ -7,7 +7,9 @@ use crate::error::ApiError;
 pub(crate) async fn uninterrupted<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::spawn(work).await.map_err(|_| ApiError::internal())?
+    os::task::spawn(work)
+        .await
+        .map_err(|_| ApiError::internal())?
 }
 
 #[cfg(test)]

@@ -145,7 +145,7 @@ impl Connector for InProcess {
             api.clone().oneshot(request)
         });
         let (client, server) = tokio::io::duplex(BUFFER_SIZE);
-        tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), service));
+        os::task::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), service));
         Box::pin(async move { Ok(Box::new(client) as Box<dyn Stream>) })
     }
 }

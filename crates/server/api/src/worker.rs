@@ -52,7 +52,7 @@ async fn run<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     // fails only if the semaphore is closed, which never happens
     let permit = limit.acquire().await;
-    let result = tokio::task::spawn_blocking(move || {
+    let result = os::task::spawn_blocking(move || {
         // the work continues after its request is cancelled, and counts toward `limit` until it has
         // ended
         let _permit = permit;

@@ -46,7 +46,7 @@ pub(crate) async fn follow(
     let mut lists = member.access_list.subscribe();
     log_failure(writer.write(&member.access_list.to_saved()).await);
     let access_list = member.access_list.clone();
-    Some(AbortOnDropHandle::new(tokio::spawn(async move {
+    Some(AbortOnDropHandle::new(os::task::spawn(async move {
         loop {
             _ = timeout(REPEAT_INTERVAL, lists.changed()).await;
             log_failure(writer.write(&access_list.to_saved()).await);
@@ -118,7 +118,7 @@ impl MeshWriter {
         };
         NetworkKey::load_or_derive(files.key(), &self.certificate_key).map_err(io::Error::other)?;
         files.receipts().write(&self.receipts)?;
-        tokio::task::spawn_blocking(move || files.mesh().write(&mesh)).await??;
+        os::task::spawn_blocking(move || files.mesh().write(&mesh)).await??;
         if !self.is_installed {
             network::install(files).await?;
             self.is_installed = true;

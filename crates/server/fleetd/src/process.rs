@@ -81,10 +81,10 @@ impl Process {
         let mut signals = Signals::new()?;
         let liveness = watch::Sender::new(None);
         let _watchdog =
-            AbortOnDropHandle::new(tokio::spawn(notify::watchdog(liveness.subscribe())));
+            AbortOnDropHandle::new(os::task::spawn(notify::watchdog(liveness.subscribe())));
         // the start of the store or the first membership may have to wait for other machines
-        let _ready = AbortOnDropHandle::new(tokio::spawn(notify::ready_after_timeout()));
-        let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
+        let _ready = AbortOnDropHandle::new(os::task::spawn(notify::ready_after_timeout()));
+        let _memory = AbortOnDropHandle::new(os::task::spawn(memory::return_released()));
 
         // 1. Identify the machine, and open its sockets. A known clone goes no further.
         let mut network = NetworkChanges::start(self.paths.machine_facts())
@@ -124,11 +124,11 @@ impl Process {
             MachineIdentity::remove_new_member_mark(&member.directory)?;
         }
         let _left_out = member.as_ref().map(|member| {
-            AbortOnDropHandle::new(tokio::spawn(ready_if_left_out(member.identity.clone())))
+            AbortOnDropHandle::new(os::task::spawn(ready_if_left_out(member.identity.clone())))
         });
         let _authority = member.as_ref().map(|member| {
             let (identity, path) = (member.identity.clone(), self.paths.authority.clone());
-            AbortOnDropHandle::new(tokio::spawn(identity.publish_authority(path)))
+            AbortOnDropHandle::new(os::task::spawn(identity.publish_authority(path)))
         });
         let embedded_store = config.uses_embedded_store(member.is_some());
         // the store of a new member starts when it has found another one

@@ -224,7 +224,7 @@ pub(crate) fn saved_sites() -> Option<Sites> {
 /// an access rule.
 pub(crate) async fn save_sites(sites: &Sites) -> io::Result<()> {
     let sites = sites.clone();
-    let written = tokio::task::spawn_blocking(move || StateFile::private(SITES).write(&sites));
+    let written = os::task::spawn_blocking(move || StateFile::private(SITES).write(&sites));
     written.await?.inspect_err(|_| _ = os::file::remove(SITES))
 }
 

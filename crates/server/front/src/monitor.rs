@@ -116,7 +116,7 @@ impl Monitor {
                 }
                 tail
             };
-            tail = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+            tail = os::task::spawn_blocking(read).await.unwrap_or_default();
         }
     }
 

@@ -64,7 +64,7 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
     {
         // limit this link to the present user, because others can read the browser's arguments
         let link = proxy.link(Audience::User(crate::web_proxy::this_user()));
-        tokio::spawn(open(browser, link));
+        os::task::spawn(open(browser, link));
     }
     tokio::select! {
         () = proxy.serve(listener) => {}

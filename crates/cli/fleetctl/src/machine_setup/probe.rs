@@ -31,7 +31,7 @@ impl Probe {
             )),
             result => result.with_context(|| format!("cannot open port {port}")),
         }?;
-        Ok(Probe(tokio::spawn(async move {
+        Ok(Probe(os::task::spawn(async move {
             loop {
                 if let Ok((mut stream, _)) = listener.accept().await {
                     // a member that does not receive the text reports it

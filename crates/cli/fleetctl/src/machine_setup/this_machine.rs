@@ -276,7 +276,7 @@ pub(crate) async fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyho
         .args(arguments)
         .stdin(Stdio::inherit())
         .start_blocking()?;
-    let ended = tokio::task::spawn_blocking(|| process.wait(NO_LIMIT)).await??;
+    let ended = os::task::spawn_blocking(|| process.wait(NO_LIMIT)).await??;
     let (line, errors) = (arguments.join(" "), ended.errors.trim());
     ensure!(ended.status.success(), "\"{name} {line}\" failed: {errors}");
     Ok(ended.output.trim().to_owned())

@@ -129,7 +129,7 @@ impl<'a> LocalImage<'a> {
         let [unpacked, image] = ["unpacked", IMAGE_DIRECTORY].map(|it| directory.join(it));
         let ((mut archive, output), target) = (io::pipe()?, unpacked.clone());
         os::file::widen_pipe(&archive, 1 << 20);
-        let unpacking = tokio::task::spawn_blocking(move || {
+        let unpacking = os::task::spawn_blocking(move || {
             tar::Archive::new(&mut archive).unpack(target)?;
             io::copy(&mut archive, &mut io::sink())
         });

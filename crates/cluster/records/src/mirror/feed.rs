@@ -133,7 +133,7 @@ impl Feed {
             published,
             watches,
             asking: Default::default(),
-            _task: AbortOnDropHandle::new(tokio::spawn(task)),
+            _task: AbortOnDropHandle::new(os::task::spawn(task)),
         }))
     }
 

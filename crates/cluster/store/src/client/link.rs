@@ -75,7 +75,7 @@ struct Tasks(CancellationToken);
 
 impl hyper::rt::Executor<BoxFuture<'static, ()>> for Tasks {
     fn execute(&self, task: BoxFuture<'static, ()>) {
-        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+        os::task::spawn(self.0.clone().run_until_cancelled_owned(task));
     }
 }
 
@@ -98,7 +98,7 @@ impl Link {
             renewals,
         });
         let run = Arc::clone(&link).run(Arc::clone(client), requested);
-        tokio::spawn(closing.run_until_cancelled_owned(run));
+        os::task::spawn(closing.run_until_cancelled_owned(run));
         link
     }
 

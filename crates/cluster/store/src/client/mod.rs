@@ -167,7 +167,7 @@ impl Client {
             changed: Notify::new(),
         });
         let running = Arc::clone(&client);
-        tokio::spawn(async move {
+        os::task::spawn(async move {
             tokio::select! {
                 biased;
                 () = running.closing.cancelled() => {}

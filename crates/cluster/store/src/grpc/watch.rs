@@ -58,7 +58,7 @@ impl Api {
         requests: impl Stream<Item = Result<WatchRequest, Status>> + Unpin + Send + 'static,
     ) -> ReceiverStream<Result<WatchResponse, Status>> {
         let (responses, stream) = mpsc::channel(MAX_RESPONSES);
-        tokio::spawn(ServerWatchStream::new(self, responses).run(requests));
+        os::task::spawn(ServerWatchStream::new(self, responses).run(requests));
         ReceiverStream::new(stream)
     }
 }

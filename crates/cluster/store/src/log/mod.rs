@@ -154,7 +154,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     if testkit::determinism::is_seeded() {
         return work();
     }
-    match tokio::task::spawn_blocking(work).await {
+    match os::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(died) if died.is_panic() => std::panic::resume_unwind(died.into_panic()),
         // the runtime shuts down

@@ -50,7 +50,7 @@ impl PeerConnection {
             route,
             client,
             queue,
-            _task: AbortOnDropHandle::new(tokio::spawn(task)),
+            _task: AbortOnDropHandle::new(os::task::spawn(task)),
         }
     }
 

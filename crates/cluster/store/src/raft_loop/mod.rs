@@ -290,7 +290,7 @@ impl RaftLoop {
             },
             peer_message::Kind::LeaseRequest(request) => {
                 let node = Arc::clone(&self.node);
-                tokio::spawn(node.answer_lease_request(from, request));
+                os::task::spawn(node.answer_lease_request(from, request));
             }
             peer_message::Kind::LeaseResponse(response) => {
                 self.node.receive_lease_response(response);
@@ -346,7 +346,7 @@ impl RaftLoop {
             let state = self.node.state().clone();
             let sending = self.node.peers.send_snapshot(to, message, state);
             let node = Arc::clone(&self.node);
-            tokio::spawn(async move {
+            os::task::spawn(async move {
                 let has_arrived = sending.await;
                 // fails only when the store stops
                 _ = node.request(Request::SnapshotSent { to, has_arrived });

@@ -38,7 +38,7 @@ impl Cluster {
     /// Starts the first member of a new cluster.
     pub(super) async fn start(recorder: Arc<Recorder>, max_voters: usize, mut rng: Rng) -> Self {
         let network = Network::new(rng.fork());
-        tokio::spawn(network.clone().run());
+        os::task::spawn(network.clone().run());
         let identity = new_identity();
         let cluster = Self {
             network,
@@ -133,7 +133,7 @@ impl Cluster {
             }
         };
         let (recorder, owned_name) = (Arc::clone(&self.recorder), name.to_owned());
-        let supervised = tokio::spawn(async move {
+        let supervised = os::task::spawn(async move {
             match task.await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => recorder.violation(format!("{owned_name} stopped: {error:?}")),

@@ -219,7 +219,7 @@ impl Holder {
             process,
             lease,
             renewals,
-            _task: AbortOnDropHandle::new(tokio::spawn(renew)),
+            _task: AbortOnDropHandle::new(os::task::spawn(renew)),
         })
     }
 

@@ -91,9 +91,9 @@ impl Member {
             crashed: CancellationToken::new(),
         };
         network.connect(process.id, Arc::clone(&node));
-        tokio::spawn(keep_registered(Arc::clone(&node)));
+        os::task::spawn(keep_registered(Arc::clone(&node)));
         let running = process.clone();
-        let task = tokio::spawn(async move {
+        let task = os::task::spawn(async move {
             let ended = running.run(Box::pin(raft_loop.run())).await;
             running.node.closing.cancel();
             running.node.stopped.cancel();

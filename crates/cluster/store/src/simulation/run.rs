@@ -36,10 +36,10 @@ pub(super) async fn simulate(mut rng: Rng) -> Result<Totals, String> {
     let cluster = Arc::new(cluster);
     let deadlines = Arc::new(Deadlines::default());
     let observer = Arc::new(Observer::new(Arc::clone(&cluster), Arc::clone(&deadlines)));
-    tokio::spawn(Arc::clone(&observer).run());
+    os::task::spawn(Arc::clone(&observer).run());
     let watchers = ["key/", "pair/", "lease/"].map(|prefix| {
         let watcher = Arc::new(Watcher::new(Arc::clone(&cluster), prefix));
-        tokio::spawn(Arc::clone(&watcher).run(rng.fork()));
+        os::task::spawn(Arc::clone(&watcher).run(rng.fork()));
         watcher
     });
 

@@ -116,7 +116,7 @@ impl Site {
     pub(super) fn power_on(self: &Arc<Self>, index: usize) {
         self.machine(index).fleetd.get_or_insert_with(|| {
             self.recorder.event(format!("m{index} boots"));
-            AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).run_fleetd(index)))
+            AbortOnDropHandle::new(os::task::spawn(Arc::clone(self).run_fleetd(index)))
         });
     }
 
@@ -212,7 +212,7 @@ impl Site {
         let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(server), TowerToHyperService::new(service));
         let [from, to] = [from, to].map(|end| self.machine(end).connections.clone());
-        tokio::spawn(from.run_until_cancelled_owned(to.run_until_cancelled_owned(serving)));
+        os::task::spawn(from.run_until_cancelled_owned(to.run_until_cancelled_owned(serving)));
         Some(Box::new(client))
     }
 }

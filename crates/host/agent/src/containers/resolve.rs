@@ -45,7 +45,7 @@ impl Containers {
         let start = || {
             let (sender, state) =
                 watch::channel(PullState::Progress(format!("pulling {}", image.reference)));
-            tokio::spawn(Arc::clone(self).pull_tag(image.clone(), known, login, sender));
+            os::task::spawn(Arc::clone(self).pull_tag(image.clone(), known, login, sender));
             state
         };
         let mut state = self

@@ -358,7 +358,7 @@ impl Volumes {
     fn inspect(&self, unit: &UnitName, repository: Repository) -> Inspection {
         let (volumes, packs) = (self.clone(), Lock::Packs(unit.clone()));
         let (sender, reports) = oneshot::channel();
-        let task = tokio::spawn(async move {
+        let task = os::task::spawn(async move {
             let _turn = volumes.backup_checks.inspection_turn.lock().await;
             let _packs = volumes.lock([packs]).await;
             _ = sender.send(repository.task(ResticTask::Check).run().await);

@@ -70,7 +70,7 @@ impl Volumes {
                 for job in [Job::Backup, Job::Verification] {
                     let key = (subject.unit.clone(), job, job.schedule(&subject).to_vec());
                     let start = || {
-                        AbortOnDropHandle::new(tokio::spawn(
+                        AbortOnDropHandle::new(os::task::spawn(
                             self.clone().repeat(subject.unit.clone(), job),
                         ))
                     };

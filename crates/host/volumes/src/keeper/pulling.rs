@@ -178,7 +178,7 @@ impl Pulling {
             };
             sender.send(end.await).await.ok();
         };
-        let _task = AbortOnDropHandle::new(tokio::spawn(forward));
+        let _task = AbortOnDropHandle::new(os::task::spawn(forward));
         self.task = Some(Running {
             volume: name,
             pull: pull.clone(),

@@ -62,7 +62,7 @@ impl Reports {
         if let Ok(collecting) = self.collecting.clone().try_lock_owned() {
             let (cluster, latest) = (cluster.clone(), self.latest.clone());
             let (members, online) = (by_importance(&status.members), online(status));
-            tokio::spawn(async move {
+            os::task::spawn(async move {
                 let reports = cluster.collect_reports(&members).await;
                 // unlock before sending, so that no request waits for a result that was already
                 // sent

@@ -77,6 +77,6 @@ pub(crate) async fn post(
         Body::from_stream(response.into_stream())
     };
     let passing = pass_on(FrameReader::new(body), input);
-    tokio::spawn(api.closing.clone().run_until_cancelled_owned(passing));
+    os::task::spawn(api.closing.clone().run_until_cancelled_owned(passing));
     Ok(Binary(answer))
 }

@@ -78,7 +78,7 @@ pub(crate) async fn post(
         })?;
         Body::from_stream(response.into_stream())
     };
-    tokio::spawn(
+    os::task::spawn(
         api.closing
             .clone()
             .run_until_cancelled_owned(pass_on(frames, input)),

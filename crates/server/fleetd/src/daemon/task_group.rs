@@ -41,7 +41,7 @@ impl TaskGroup {
         E: Error + Send + 'static,
     {
         self.tasks.spawn(async move {
-            log_failure(name, tokio::spawn(future).await);
+            log_failure(name, os::task::spawn(future).await);
         });
     }
 
@@ -70,7 +70,7 @@ where
 {
     let mut backoff = Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
     loop {
-        let mut task = tokio::spawn(start());
+        let mut task = os::task::spawn(start());
         tokio::select! {
             () = closing.cancelled() => return abort(task).await,
             result = &mut task => if !log_failure(name, result) { return },

@@ -25,7 +25,7 @@ impl EmbeddedStore {
                 () = follow_own_address(&store, &machine, list, own_address) => {}
             }
         };
-        tokio::spawn(self.closing.clone().run_until_cancelled_owned(follow));
+        os::task::spawn(self.closing.clone().run_until_cancelled_owned(follow));
     }
 }
 

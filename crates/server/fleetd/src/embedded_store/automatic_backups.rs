@@ -94,7 +94,7 @@ impl Target {
             output.finish()?;
             file.sync_all()
         };
-        tokio::task::spawn_blocking(encrypt).await??;
+        os::task::spawn_blocking(encrypt).await??;
         let path = path.with_extension(format!("backup{ENCRYPTED}"));
         self.complete(&path).await?;
         fs::remove_file(source)?;
@@ -207,7 +207,7 @@ impl EmbeddedStore {
                 due.notify_one();
             }
         };
-        tokio::spawn(self.closing.clone().run_until_cancelled_owned(follow));
+        os::task::spawn(self.closing.clone().run_until_cancelled_owned(follow));
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) async fn is_writable(dir: &Path) -> bool {
         file.write_all(&vec![0xff; BYTES])?;
         file.sync_data()
     };
-    match tokio::task::spawn_blocking(write).await {
+    match os::task::spawn_blocking(write).await {
         Ok(Err(error)) => error.kind() == io::ErrorKind::NotFound,
         _ => true,
     }

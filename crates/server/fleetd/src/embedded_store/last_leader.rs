@@ -39,7 +39,7 @@ pub(super) async fn follow(store: Store, dir: PathBuf) {
         }
         if had_leader || leader.is_some() {
             let dir = dir.clone();
-            _ = tokio::task::spawn_blocking(move || write(&dir, SystemTime::now())).await;
+            _ = os::task::spawn_blocking(move || write(&dir, SystemTime::now())).await;
         }
     }
 }

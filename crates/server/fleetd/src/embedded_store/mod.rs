@@ -176,19 +176,19 @@ impl EmbeddedStore {
         );
         let (errors, backup_error) = watch::channel(None);
         let leaders = last_leader::follow(store.clone(), dir.clone());
-        tokio::spawn(closing.clone().run_until_cancelled_owned(leaders));
+        os::task::spawn(closing.clone().run_until_cancelled_owned(leaders));
         let backups = automatic_backups::run(store.clone(), target, backup_due.clone(), errors);
-        tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
+        os::task::spawn(closing.clone().run_until_cancelled_owned(backups));
         let removal = removal::follow(store.clone(), dir.clone());
-        tokio::spawn(closing.clone().run_until_cancelled_owned(removal));
+        os::task::spawn(closing.clone().run_until_cancelled_owned(removal));
         if places.is_in_memory() {
             tracing::error!(dir = %dir.display(), "the disk takes no writes: the embedded store runs from memory");
         } else {
             let spare = only_machine::keep_spare(store.clone(), dir, members.clone());
-            tokio::spawn(closing.clone().run_until_cancelled_owned(spare));
+            os::task::spawn(closing.clone().run_until_cancelled_owned(spare));
         }
         serve_etcdctl(&store, socket, &closing).await;
-        tokio::spawn(log_quota(store.clone()));
+        os::task::spawn(log_quota(store.clone()));
         Ok(EmbeddedStore {
             store,
             places,
@@ -291,7 +291,7 @@ async fn serve_etcdctl(store: &Store, socket: &Path, closing: &CancellationToken
     match sockets::listen_private(socket).await {
         Ok(listener) => {
             let serve = store.serve_unix(listener, closing.clone().cancelled_owned());
-            tokio::spawn(log_failure(serve));
+            os::task::spawn(log_failure(serve));
         }
         Err(error) => {
             let error: &dyn std::error::Error = &error;

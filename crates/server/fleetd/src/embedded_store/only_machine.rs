@@ -15,9 +15,9 @@ use std::time::Duration;
 use machine_checks::Check;
 use members::CurrentAccessList;
 use model::condition::Subject;
+use os::task::spawn_blocking;
 use records::OwnConditions;
 use store::{Store, spare};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::EmbeddedStore;

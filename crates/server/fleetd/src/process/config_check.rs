@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use machine_checks::Check;
 use model::condition::Subject;
+use os::task::spawn_blocking;
 use records::OwnConditions;
 use store::spare::file_size;
-use tokio::task::spawn_blocking;
 
 use super::Process;
 use crate::config::Config;

@@ -140,7 +140,7 @@ impl Process {
             }
         };
         let (registry, machine) = (registry.clone(), machine.clone());
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(os::task::spawn(async move {
             if machine.rejoined {
                 let keep_lease = timeout(
                     MAX_ABSENCE,
@@ -181,7 +181,7 @@ impl Process {
                 keep_service_running(handoff, &lock, &conditions).await;
             }
         };
-        let task = tokio::spawn(async {
+        let task = os::task::spawn(async {
             tokio::join!(end_early_renewal, start_service);
         });
         Restart {

@@ -45,7 +45,7 @@ pub(super) async fn stop(
         store.store().announce_departure();
     }
     let extension =
-        leaves.then(|| AbortOnDropHandle::new(tokio::spawn(notify::extend_stop_timeout())));
+        leaves.then(|| AbortOnDropHandle::new(os::task::spawn(notify::extend_stop_timeout())));
     daemon.stop(shutdown).await;
     drop((extension, servers.restart));
     if let Some(store) = leaving_store {

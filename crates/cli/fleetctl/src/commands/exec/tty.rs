@@ -40,7 +40,7 @@ impl RawTerminal {
         let mut raw = saved.clone();
         raw.make_raw();
         tcsetattr(stdin(), OptionalActions::Now, &raw)?;
-        let resizing = tokio::spawn(async move {
+        let resizing = os::task::spawn(async move {
             while changes.recv().await.is_some() {
                 command.resize(window_size());
             }

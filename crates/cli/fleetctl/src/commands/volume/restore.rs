@@ -274,7 +274,7 @@ async fn export(
         VolumeReply::Data(data) => Ok(archive.write_all(&STANDARD.decode(data)?)?),
         _ => Ok(()),
     };
-    let messages = tokio::task::spawn_blocking(|| tar.wait(NO_LIMIT));
+    let messages = os::task::spawn_blocking(|| tar.wait(NO_LIMIT));
     let result = volumes::request_with(client, action, machine, unpack).await;
     let ended = messages.await??;
     // `remove_dir` succeeds only if the directory is still empty

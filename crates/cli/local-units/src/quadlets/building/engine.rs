@@ -113,7 +113,7 @@ impl Engine<'_> {
                 self.log.unwrap_or(terminal::output::eprint),
                 hidden_texts(request),
             );
-            printing = Some(tokio::task::spawn_blocking(move || {
+            printing = Some(os::task::spawn_blocking(move || {
                 for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
                     let line = String::from_utf8_lossy(&line).replace(['\0', '\r'], "");
                     log(&hidden

@@ -136,8 +136,7 @@ async fn remove_containers() -> Result<()> {
 async fn build(client: &Client, directory: &Path) -> Result<Outcome> {
     let context = directory.join("context");
     let target = context.clone();
-    let Message { request, ignored } =
-        tokio::task::spawn_blocking(move || receive(&target)).await??;
+    let Message { request, ignored } = os::task::spawn_blocking(move || receive(&target)).await??;
     let [dockerfile, ignore_file] = ["Dockerfile", "ignored"].map(|it| directory.join(it));
     fs::write(&dockerfile, &request.dockerfile)?;
     fs::write(&ignore_file, ignored)?;
@@ -174,7 +173,7 @@ async fn build(client: &Client, directory: &Path) -> Result<Outcome> {
     };
     tokio::select! {
         outcome = work => outcome,
-        _ = tokio::task::spawn_blocking(|| io::copy(&mut io::stdin(), &mut io::sink())) => bail!("the client has left"),
+        _ = os::task::spawn_blocking(|| io::copy(&mut io::stdin(), &mut io::sink())) => bail!("the client has left"),
     }
 }
 

@@ -85,7 +85,7 @@ async fn send(
     paths: Vec<PathBuf>,
 ) -> Result<()> {
     let (pipe, mut parts) = mpsc::channel(4);
-    let writing = tokio::task::spawn_blocking(move || {
+    let writing = os::task::spawn_blocking(move || {
         let mut pipe = io::BufWriter::with_capacity(MAX_FRAME_BYTES, Pipe(pipe));
         let message = Message {
             request,

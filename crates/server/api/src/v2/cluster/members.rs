@@ -87,7 +87,7 @@ pub(crate) async fn delete(
         let closing = api.closing.clone();
         let list = cluster.access_list.clone();
         let forget = async move { forget_when_lost(&api, &list, &id).await };
-        tokio::spawn(closing.run_until_cancelled_owned(forget));
+        os::task::spawn(closing.run_until_cancelled_owned(forget));
     }
     Ok(NoContent)
 }

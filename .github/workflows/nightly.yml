@@ -14,23 +14,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The parts of "cargo xtask test --all". A test in xtask compares this list with them.
+        # The parts of "cargo xtask test --all" and "--nightly". A test in xtask compares this list with them.
         part:
           - lints
           - crates
-          - demo
           - stories
-          - data
-          - network
-          - containers
-          - manual
-          - provisioning
-          - upgrades
-          - etcd
-          - other-stories
+          - new-inputs
+          - variants
           - virtual-machines
           - systemd-versions
-          - earlier-stories
           - simulation
           - chaos
           - volume-chaos
@@ -51,7 +43,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The tests of upgrades build the earlier releases.
+          # The tests of upgrades build the previous release.
           fetch-depth: 0
           persist-credentials: false
       - name: Complete the image
@@ -73,4 +65,4 @@ jobs:
           path: |
             target/test-all
             target/chaos-*
-            target/earlier-stories/*/logs
+            target/stories

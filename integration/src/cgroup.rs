@@ -35,6 +35,14 @@ impl Cgroup {
             })
     }
 
+    /// The processor time that all processes of a lab have used, including those that have ended.
+    pub(crate) fn time_of_lab(lab: &str) -> Option<Duration> {
+        let statistics = fs::read_to_string(Cgroup::of(lab, "").path().join("cpu.stat")).ok()?;
+        let mut lines = statistics.lines();
+        let micros = lines.find_map(|line| line.strip_prefix("usage_usec "))?;
+        micros.parse().ok().map(Duration::from_micros)
+    }
+
     /// A group of a lab, which may not exist yet.
     pub(crate) fn of(lab: &str, name: &str) -> Cgroup {
         Cgroup {

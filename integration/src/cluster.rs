@@ -37,7 +37,7 @@ impl fmt::Display for Backing {
 pub struct Cluster {
     /// The lab with the machines.
     pub lab: Lab,
-    backing: Backing,
+    pub(crate) backing: Backing,
 }
 
 /// One line of `fleetctl list-units`.

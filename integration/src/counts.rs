@@ -25,7 +25,7 @@ pub struct Counts {
     pub bus_calls: f64,
     /// Transactions that have changed the store.
     pub transactions: f64,
-    /// Records that watches have delivered. Releases before 1.5.0 do not tell: it is NaN then.
+    /// Records that watches have delivered.
     pub watch_events: f64,
     /// Calls of `fsync` and `fdatasync` by fleetd.
     pub flushes: f64,
@@ -92,7 +92,7 @@ fn watch_events(machine: &Machine) -> Result<f64> {
     let metrics = get(machine, "metrics")?;
     let mut lines = metrics.lines();
     let value = lines.find_map(|line| line.strip_prefix("fleet_registry_watch_events_total "));
-    Ok(value.map_or(Ok(f64::NAN), str::parse)?)
+    Ok(value.context("no metric of watch events")?.parse()?)
 }
 
 fn get(machine: &Machine, path: &str) -> Result<String> {

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::cargo::workspace;
 use crate::{release, shell};
 
 /// A released version of Flotilla.
@@ -18,53 +19,11 @@ pub struct Version {
 }
 
 impl Version {
-    /// The first release.
-    pub const V1_0: Version = Version {
-        number: "1.0.0",
-        commit: "9b70276",
+    /// The latest release. No test runs the programs of an earlier one.
+    pub const PREVIOUS: Version = Version {
+        number: "1.7.0",
+        commit: "8ce4e23f",
     };
-    /// The second release.
-    pub const V1_1: Version = Version {
-        number: "1.1.0",
-        commit: "3d13ab0",
-    };
-    /// The third release.
-    pub const V1_2: Version = Version {
-        number: "1.2.0",
-        commit: "578e194a",
-    };
-    /// The fourth release.
-    pub const V1_3: Version = Version {
-        number: "1.3.0",
-        commit: "cc578471",
-    };
-    /// The fifth release.
-    pub const V1_4: Version = Version {
-        number: "1.4.0",
-        commit: "180f30ee",
-    };
-    /// The sixth release.
-    pub const V1_5: Version = Version {
-        number: "1.5.0",
-        commit: "20c50c4a",
-    };
-    /// The seventh release.
-    pub const V1_6: Version = Version {
-        number: "1.6.0",
-        commit: "c7ddf189",
-    };
-    /// All releases, oldest first.
-    pub const RELEASED: [Version; 7] = [
-        Version::V1_0,
-        Version::V1_1,
-        Version::V1_2,
-        Version::V1_3,
-        Version::V1_4,
-        Version::V1_5,
-        Version::V1_6,
-    ];
-    /// The latest release.
-    pub const PREVIOUS: Version = Version::RELEASED[Version::RELEASED.len() - 1];
 
     /// Where `cargo xtask previous-release` puts its `source` and its `programs`, for all clones on
     /// this host.
@@ -119,21 +78,20 @@ impl Fleet {
         })
     }
 
-    /// The programs of a released version, with their own unit files.
+    /// The programs of the previous release, with their own unit files.
     ///
     /// # Errors
     /// The programs have not been built, or a main story asks for them.
-    pub fn released(version: Version) -> Result<Fleet> {
+    pub fn previous() -> Result<Fleet> {
         ensure!(
             std::env::var_os(release::ONLY_HOST_SYSTEM).is_none(),
-            "\"cargo xtask test\" builds no earlier release; move the story to a subject that is not in MAIN_SUBJECTS"
+            "\"cargo xtask test\" does not build the previous release; move the story to a subject that is not in MAIN_SUBJECTS"
         );
-        let fleet = Self::from_folder(version.folder().join("programs"));
+        let folder = Version::PREVIOUS.folder();
+        let fleet = Self::from_folder(folder.join("programs"));
         Ok(Fleet {
-            source: version.folder().join("source"),
-            // its script has no `--no-docs`
-            docs: version == Version::V1_0,
-            ..fleet.context("an earlier release; build it with: cargo xtask previous-release")?
+            source: folder.join("source"),
+            ..fleet.context("the previous release; build it with: cargo xtask previous-release")?
         })
     }
 
@@ -202,8 +160,4 @@ impl Fleet {
         }
         lines
     }
-}
-
-fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }

@@ -16,7 +16,7 @@ use crate::network::LabNetwork;
 use crate::nspawn::Booting;
 use crate::record::{self, Record};
 use crate::release::{BARE, Release, WITH_ADDONS, WITH_COMPOSE, WITH_PODMAN, WITH_TWO_POSTGRES};
-use crate::{Uplink, root};
+use crate::{Uplink, evidence, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
 /// limits.
@@ -344,8 +344,9 @@ impl Lab {
     }
 
     fn take_down(&mut self) -> Result<()> {
+        let saved = evidence::save(self);
         guard::tear_down(self.name(), &self.folder)?;
-        self.guard.take().map_or(Ok(()), Guard::release)
+        self.guard.take().map_or(Ok(()), Guard::release).and(saved)
     }
 }
 

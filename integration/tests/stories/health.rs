@@ -1,7 +1,7 @@
 //! Health checks, and services that are down although systemd does not say so.
 
 use anyhow::{Result, ensure};
-use integration::{Cluster, Fleet, Machine, Version};
+use integration::{Cluster, Machine};
 
 use crate::eventually::{wait_for_output, wait_for_text};
 use crate::support::{SLEEP, edit, ensure_failed_with, stories};
@@ -212,17 +212,6 @@ stories! {
         mark(new, "rm")?;
         wait_for_output(cluster, "events --kind moved front", "unit failed")?;
         wait_for_text(&["1"], || has_address(&old)).map(drop)
-    }
-
-    a_check_waits_for_the_last_upgrade(2, long)
-    fn story(cluster: &mut Cluster) -> Result<()> {
-        cluster.write_unit("web.service", &format!("{SLEEP}[X-Fleet]\nHealthCheck=/bin/true\n"))?;
-        cluster.replace_fleet("m2", Fleet::released(Version::V1_1)?)?;
-        wait_for_output(cluster, "list-machines --fields=version", "1.1.0")?;
-        let refusal = "HealthCheck= cannot be used before all machines are upgraded";
-        ensure_failed_with(&cluster.try_fleetctl("start web")?, refusal)?;
-        cluster.replace_fleet("m2", Fleet::built()?)?;
-        wait_for_output(cluster, "start web", "launched")
     }
 
     tls_and_tcp_are_checked_and_a_hanging_command_is_killed(1, long)

@@ -1,7 +1,7 @@
 //! Stories: tests on real machines. They need root; `cargo xtask stories` runs them.
 //!
-//! Only `cargo xtask test --all` runs the tests in modules named `long`. Most stories exist for both
-//! kinds of store: see [`support::stories`].
+//! The tests in modules named `long` run with `cargo xtask test --all` or `--nightly`. Most stories
+//! exist for both kinds of store: see [`support::stories`].
 #![allow(clippy::unwrap_used)]
 
 mod activation;

@@ -4,7 +4,7 @@
 use std::thread;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use integration::{Fleet, Lab, Version};
+use integration::{Fleet, Lab};
 
 use crate::compatibility::player::{boot, play_on};
 use crate::compatibility::results::Outcome;
@@ -27,13 +27,7 @@ fn each_difference_from_the_previous_release_has_a_reason() -> Result<()> {
     let scripts = Script::read_all(&script::directory().join("behavior"))?;
     let scripts = Vec::from_iter(&scripts);
     let (earlier, present) = thread::scope(|scope| {
-        let earlier = || {
-            play(
-                "behavior-old",
-                Fleet::released(Version::PREVIOUS)?,
-                &scripts,
-            )
-        };
+        let earlier = || play("behavior-old", Fleet::previous()?, &scripts);
         let earlier = scope.spawn(earlier);
         let present = Fleet::built().and_then(|fleet| play("behavior-new", fleet, &scripts));
         (earlier.join(), present)
@@ -45,7 +39,7 @@ fn each_difference_from_the_previous_release_has_a_reason() -> Result<()> {
         for (step, outcome) in script.compared_steps().zip(present) {
             println!("{}: {}\n{outcome}", step.place, step.text);
         }
-        problems.extend(script.problems(present, earlier, Version::PREVIOUS.number));
+        problems.extend(script.problems(present, earlier));
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())

@@ -1,7 +1,7 @@
 //! Clusters with more machines than copies of the store.
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Fleet, Lab, Machine, Version, wait_for};
+use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
 use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::support::{
@@ -191,25 +191,11 @@ fn a_client_survives_a_broken_link_to_the_leader_and_learns_of_its_removal() -> 
     })
 }
 
-/// Every machine has a copy while one runs a release without clients.
-fn copies_are_given_up_after_the_last_upgrade() -> Result<()> {
-    run("clients-upgrade", 7, |cluster| {
-        let client = wait_for_roles(cluster, 5)?.clients[0];
-        let before = start_jobs(cluster, 7)?;
-        client.replace_fleet(&Fleet::released(Version::V1_1)?)?;
-        wait_for_roles(cluster, 7)?;
-        client.replace_fleet(&Fleet::built()?)?;
-        wait_for_roles(cluster, 5)?;
-        ensure_undisturbed(cluster, &before)
-    })
-}
-
 mod long {
     crate::support::tests!(
         fenced_units_of_clients_outlast_the_leader_and_a_dead_client_is_lost_early,
         clients_return_after_a_power_failure_and_follow_a_recovery,
         a_client_restores_a_backup_with_and_without_the_copies,
         a_client_survives_a_broken_link_to_the_leader_and_learns_of_its_removal,
-        copies_are_given_up_after_the_last_upgrade,
     );
 }

@@ -7,7 +7,6 @@ pub(crate) mod replicated;
 pub(crate) mod shared_cluster;
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::process::Output;
 use std::time::Duration;
 
@@ -53,16 +52,7 @@ pub(crate) fn run_on(
     backing: Backing,
     story: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
-    story(cluster).map_err(|error| {
-        report_now(name, &format!("{error:#}"));
-        anyhow!("on {backing}: {error:#}\n{}", cluster.logs())
-    })
-}
-
-/// Prints the beginning of a failure. The test harness would hold back `eprintln!` until all stories have
-/// ended.
-fn report_now(name: &str, failure: &str) {
-    let _ = writeln!(std::io::stderr(), "{name}: {failure:.1000}");
+    story(cluster).map_err(|error| anyhow!("{name}, on {backing}: {error:#}\n{}", cluster.logs()))
 }
 
 /// Shortens the name of a story to a valid name of a lab: its beginning, a hash, and the letter of

@@ -6,14 +6,13 @@
 use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Lab, cargo_command};
+use integration::{Lab, cargo_with_lints};
 
 /// The test program that cargo builds from `tests/NAME.rs`. The arguments are those of `cargo xtask
 /// test`, which has built it already.
 fn test_program(name: &str) -> Result<Vec<u8>> {
-    let mut build = cargo_command(&[]);
-    build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    build.args(["test", "--workspace", "--no-run", "--test", name]);
+    let mut build = cargo_with_lints("test");
+    build.args(["--no-run", "--test", name]);
     build.arg("--message-format=json");
     let output = build.output().context("running cargo")?;
     ensure!(

@@ -1,21 +1,18 @@
-//! Clusters in which earlier releases and this one run side by side, as during an upgrade of one
+//! Clusters in which the previous release and this one run side by side, as during an upgrade of one
 //! machine after the other, and back.
 
-mod replicas;
+mod refusals;
+mod saved_clusters;
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use integration::{Backing, Cluster, Fleet, Lab, Machine, Version, wait_for};
+use anyhow::{Context, Result, ensure};
+use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
-use crate::eventually::TIMEOUT;
 use crate::support::{
-    KEY_PREFIX, RunningUnits, SLEEP, ensure_failed_with, ensure_undisturbed, etcdctl,
-    read_uptime_copy, running_units,
+    KEY_PREFIX, RunningUnits, SLEEP, ensure_undisturbed, etcdctl, read_uptime_copy, run_on,
+    running_units,
 };
-
-/// How long fleetd may be away without an effect on its machine's units, as the manual says.
-const SAFE_ABSENCE: Duration = Duration::from_millis(2500);
 
 /// Notes when it has stopped, by the clock that all machines share.
 const FENCED: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bin/cp /proc/uptime /root/down\n\
@@ -23,160 +20,18 @@ const FENCED: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bi
 
 #[test]
 fn machines_are_upgraded_from_the_previous_release() -> Result<()> {
-    run(
-        "upgrade",
-        Version::PREVIOUS,
-        Backing::EmbeddedStore,
-        upgrade_and_return,
-    )
+    run("upgrade", Backing::EmbeddedStore, upgrade_and_return)
 }
 
-/// Nothing keeps the lease of a release before 1.5.0.
-fn a_slow_upgrade_restarts_only_fenced_units() -> Result<()> {
-    run(
-        "slow-upgrade",
-        Version::V1_4,
-        Backing::EmbeddedStore,
-        |cluster, _| {
-            let (m2, mut before) = (cluster.machine("m2")?, start_pinned_units(cluster)?);
-            let fenced = before["fenced-m2.service"].clone();
-            m2.write_file(
-            "/etc/systemd/system/fleet.service.d/slow.conf",
-            "[Service]\nExecStartPre=/bin/sh -c 'while systemctl -q is-active fenced-m2; do sleep 0.2; done'\n",
-        )?;
-            install_beside_units(cluster, m2, &present()?, &mut before)?;
-            ensure!(before["fenced-m2.service"] != fenced);
-            Ok(())
-        },
-    )
+/// Boots three machines with the previous release.
+pub(crate) fn run(name: &str, backing: Backing, story: fn(&Cluster) -> Result<()>) -> Result<()> {
+    let mut cluster = Cluster::boot(Lab::unique(name)?, 3, backing, &previous()?)?;
+    run_on(&mut cluster, name, backing, |cluster| story(cluster))
 }
 
-fn three_releases_work_in_one_cluster() -> Result<()> {
-    run(
-        "three",
-        Version::V1_0,
-        Backing::EmbeddedStore,
-        |cluster, _| {
-            install(cluster, cluster.machine("m1")?, &present()?)?;
-            install(cluster, cluster.machine("m2")?, &released(Version::V1_1)?)?;
-            let refused = cluster.try_fleetctl("cluster replace-ca --yes")?;
-            ensure_failed_with(&refused, "upgrade it first")?;
-            ["m1", "m2", "m3"]
-                .into_iter()
-                .try_for_each(|leader| exercise(cluster, leader))
-        },
-    )
-}
-
-fn deployments_of_1_2_continue_in_a_mixed_cluster() -> Result<()> {
-    run(
-        "mixed-sets",
-        Version::V1_2,
-        Backing::EmbeddedStore,
-        |cluster, _| {
-            let (old, new) = (cluster.machine("m1")?, cluster.machine("m2")?);
-            let web = format!(
-                "{SLEEP}LoadCredential=key\nEnvironment=TAG={{{{tag}}}}\n\
-             [X-Fleet]\nInstances=3\nUpdateSettleSec=0\nFiles=page\n"
-            );
-            for machine in [old, new] {
-                machine.write_file("/root/app/web@.service", &web)?;
-                machine.write_file("/root/app/page", "hello")?;
-                machine.write_file("/root/app/credentials/key", "{{tag}}")?;
-            }
-            fleetctl(old, "apply --var tag=1 app")?;
-            let before = running_units(cluster)?;
-            install(cluster, new, &present()?)?;
-            fleetctl(new, "apply --dry-run --var tag=1 app")?;
-            ensure_undisturbed(cluster, &before)?;
-
-            // this release's fleetctl with the fleetd of 1.2.0
-            fleetctl(new, "cluster user add ci --role operator")?;
-            let mut user: serde_json::Value =
-                serde_json::from_slice(&new.read_file("/root/ci.json")?)?;
-            user["members"] = serde_json::json!([format!("{}:7443", old.address())]);
-            new.write_file("/root/ci.json", user.to_string())?;
-            // fleetctl would remember the other members, and might choose one of them
-            let through_old = |line: &str| {
-                let script =
-                    format!("cd /root; rm -rf .local; fleetctl --cluster ./ci.json {line}");
-                new.run(["sh", "-c", &script])
-            };
-            for (line, code) in [
-                ("apply --dry-run --var tag=1 app", 0),
-                ("apply --dry-run --var tag=2 app", 2),
-                ("apply --var tag=2 app", 0),
-            ] {
-                let output = through_old(line)?;
-                ensure!(output.status.code() == Some(code), "{line}: {output:?}");
-            }
-            let refused = through_old("undo --set app --keep-credentials")?;
-            ensure_failed_with(&refused, "needs fleetd 1.3.0")?;
-
-            for (leader, client) in [("m1", new), ("m2", old)] {
-                elect(cluster, leader)?;
-                fleetctl(client, "undo --set app")?;
-            }
-            fleetctl(new, "apply --dry-run --var tag=2 app").map(drop)
-        },
-    )
-}
-
-fn what_1_0_has_left_on_a_machine_does_no_harm() -> Result<()> {
-    run(
-        "leftovers",
-        Version::V1_0,
-        Backing::EmbeddedStore,
-        |cluster, first| {
-            let m1 = cluster.machine("m1")?;
-            let on_m1 = format!("{SLEEP}[X-Fleet]\nMachineMetadata=name=m1\n");
-            cluster.start("db.service", &format!("{on_m1}Fence=yes\n"))?;
-            cluster.write_unit(
-                "app/gpu.service",
-                &format!("{on_m1}[Unit]\nConditionPathExists=/missing\n"),
-            )?;
-            cluster.fleetctl("start app/gpu.service")?;
-
-            install(cluster, m1, &present()?)?;
-            cluster.start("first.service", &on_m1)?;
-            ensure!(m1.property("db.service", "NeedDaemonReload")? == "no");
-            let activity = cluster.fleetctl("list-units --no-legend --fields=activity gpu")?;
-            ensure!(
-                ["finished", "skipped"].contains(&activity.trim()),
-                "{activity}"
-            );
-
-            // 1.0.0 does not know the drop-in that keeps a fenced unit from starting without a claim
-            install(cluster, m1, &released(first)?)?;
-            cluster.write_unit("db.service", &on_m1)?;
-            cluster.fleetctl("unload db")?;
-            cluster.fleetctl("destroy db")?;
-            let drop_in = "/etc/systemd/system/db.service.d/zz-fleet-fence.conf";
-            m1.read_file(drop_in)?;
-            install(cluster, m1, &present()?)?;
-            cluster.start("second.service", &on_m1)?;
-            ensure!(m1.read_file(drop_in).is_err(), "{drop_in} is still there");
-            cluster.fleetctl("start db").map(drop)
-        },
-    )
-}
-
-/// Boots three machines with a released version.
-pub(crate) fn run(
-    name: &str,
-    version: Version,
-    backing: Backing,
-    story: fn(&Cluster, Version) -> Result<()>,
-) -> Result<()> {
-    let cluster = Cluster::boot(Lab::unique(name)?, 3, backing, &released(version)?)?;
-    story(&cluster, version)
-        // the cause comes first: CI shows the beginning of a long error
-        .map_err(|error| anyhow!("on {backing}: {error:#}\n{}", cluster.logs()))
-}
-
-/// A released version with its own default for `agent_ttl`, as [`present`] has.
-fn released(version: Version) -> Result<Fleet> {
-    Ok(Fleet::released(version)?.conf("verbosity=1"))
+/// The previous release with its own default for `agent_ttl`, as [`present`] has.
+fn previous() -> Result<Fleet> {
+    Ok(Fleet::previous()?.conf("verbosity=1"))
 }
 
 pub(crate) fn present() -> Result<Fleet> {
@@ -197,12 +52,12 @@ fn start_pinned_units(cluster: &Cluster) -> Result<RunningUnits> {
     running_units(cluster)
 }
 
-fn upgrade_and_return(cluster: &Cluster, version: Version) -> Result<()> {
-    let (previous, present) = (&released(version)?, &present()?);
-    let mut before = start_pinned_units(cluster)?;
+fn upgrade_and_return(cluster: &Cluster) -> Result<()> {
+    let (previous, present) = (&previous()?, &present()?);
+    let before = start_pinned_units(cluster)?;
     let mut first_upgraded = None;
     for machine in cluster.lab.machines() {
-        install_beside_units(cluster, machine, present, &mut before)?;
+        install_beside_units(cluster, machine, present, &before)?;
         let upgraded = *first_upgraded.get_or_insert(machine);
         if machine.name() != "m3" {
             // one leader of each release
@@ -210,20 +65,20 @@ fn upgrade_and_return(cluster: &Cluster, version: Version) -> Result<()> {
                 exercise(cluster, leader)
                     .with_context(|| format!("{} upgraded, {leader} leads", machine.name()))?;
             }
-            start_in_mixed_cluster(cluster, version)?;
+            start_again(cluster)?;
+            cluster.fleetctl("destroy fails.service")?;
         }
     }
     ensure_undisturbed(cluster, &before)?;
     exercise(cluster, "m2").context("all upgraded")?;
     start_again(cluster)?;
     for machine in cluster.lab.machines() {
-        install_beside_units(cluster, machine, previous, &mut before)?;
+        install_beside_units(cluster, machine, previous, &before)?;
         for leader in ["m1", "m3"] {
             exercise(cluster, leader)
                 .with_context(|| format!("{} downgraded, {leader} leads", machine.name()))?;
         }
     }
-    // 1.0.0 does not know that the unit was started again
     cluster.fleetctl("restart fails.service")?;
     ensure_undisturbed(cluster, &before)
 }
@@ -241,15 +96,13 @@ pub(crate) fn install(cluster: &Cluster, machine: &Machine, fleet: &Fleet) -> Re
     cluster.wait_for_members(3)
 }
 
-/// As [`install`]. All units keep their processes. Only the machine's fenced unit must stop if a busy host
-/// takes longer than [`SAFE_ABSENCE`] and the lease ends; it then returns.
+/// As [`install`]. All units keep their processes.
 fn install_beside_units(
     cluster: &Cluster,
     machine: &Machine,
     fleet: &Fleet,
-    before: &mut RunningUnits,
+    before: &RunningUnits,
 ) -> Result<()> {
-    let fenced = format!("fenced-{}.service", machine.name());
     install(cluster, machine, fleet)?;
     // once this runs, the new fleetd has renewed the lease for the fenced units
     let witness = format!(
@@ -258,27 +111,7 @@ fn install_beside_units(
     );
     cluster.start("witness.service", &witness)?;
     cluster.fleetctl("destroy witness.service")?;
-    let left = time_of(machine, "fleet.service", "ActiveExit")?;
-    let was_slow = time_of(machine, "fleet.service", "ActiveEnter")? - left > SAFE_ABSENCE;
-    // systemd forgets the times of a unit once it has stopped
-    let was_stopped = time_of(machine, &fenced, "ActiveExit")? > left
-        || machine.main_pid(&fenced)? != before[&fenced].1;
-    if was_slow && was_stopped {
-        let pid = wait_for(&format!("{fenced} to return"), TIMEOUT, || {
-            match machine.main_pid(&fenced) {
-                Ok(pid) if pid != "0" && pid != before[&fenced].1 => Ok(pid),
-                other => Err(format!("{other:?}")),
-            }
-        })?;
-        before.insert(fenced, (machine.name().to_owned(), pid));
-    }
     ensure_undisturbed(cluster, before)
-}
-
-/// When a unit has last made this transition.
-fn time_of(machine: &Machine, unit: &str, transition: &str) -> Result<Duration> {
-    let micros = machine.property(unit, &format!("{transition}TimestampMonotonic"))?;
-    Ok(Duration::from_micros(micros.parse()?))
 }
 
 /// Makes a machine the leader.
@@ -392,20 +225,6 @@ fn fail(cluster: &Cluster) -> Result<()> {
     crate::support::wait_for_state(cluster, "fails.service", "failed")
 }
 
-/// What 1.0.0 does not know waits for the last upgrade, and says so.
-fn start_in_mixed_cluster(cluster: &Cluster, previous: Version) -> Result<()> {
-    fail(cluster)?;
-    if previous == Version::V1_0 {
-        let outcome = cluster.try_fleetctl("start fails.service")?;
-        ensure_failed_with(&outcome, "before all machines are upgraded")?;
-        cluster.fleetctl("restart fails.service")?;
-    } else {
-        cluster.fleetctl("start fails.service")?;
-    }
-    cluster.fleetctl("destroy fails.service").map(drop)
-}
-
-/// The unit stays for the way back.
 fn start_again(cluster: &Cluster) -> Result<()> {
     fail(cluster)?;
     cluster.fleetctl("start fails.service").map(drop)
@@ -414,35 +233,8 @@ fn start_again(cluster: &Cluster) -> Result<()> {
 mod long {
     use super::*;
 
-    macro_rules! upgrades {
-        ($($test:ident: $version:ident, $backing:ident;)+) => {$(
-            #[test]
-            fn $test() -> Result<()> {
-                run("upgrade", Version::$version, Backing::$backing, upgrade_and_return)
-            }
-        )+};
-    }
-
-    upgrades! {
-        from_1_0_on_the_embedded_store: V1_0, EmbeddedStore;
-        from_1_1_on_the_embedded_store: V1_1, EmbeddedStore;
-        from_1_2_on_the_embedded_store: V1_2, EmbeddedStore;
-        from_1_3_on_the_embedded_store: V1_3, EmbeddedStore;
-        from_1_4_on_the_embedded_store: V1_4, EmbeddedStore;
-        from_1_5_on_the_embedded_store: V1_5, EmbeddedStore;
-        from_1_0_on_etcd: V1_0, Etcd;
-        from_1_1_on_etcd: V1_1, Etcd;
-        from_1_2_on_etcd: V1_2, Etcd;
-        from_1_3_on_etcd: V1_3, Etcd;
-        from_1_4_on_etcd: V1_4, Etcd;
-        from_1_5_on_etcd: V1_5, Etcd;
-        from_1_6_on_etcd: V1_6, Etcd;
-    }
-
-    crate::support::tests! {
-        a_slow_upgrade_restarts_only_fenced_units,
-        three_releases_work_in_one_cluster,
-        deployments_of_1_2_continue_in_a_mixed_cluster,
-        what_1_0_has_left_on_a_machine_does_no_harm,
+    #[test]
+    fn machines_on_etcd_are_upgraded_from_the_previous_release() -> Result<()> {
+        run("upgrade", Backing::Etcd, upgrade_and_return)
     }
 }

@@ -1,5 +1,6 @@
 //! Data moves with its unit, is backed up, and survives its machine. A program counts its writes.
 
+mod damaged_replicas;
 mod going_back;
 mod late_holder;
 mod left_behind;

@@ -27,19 +27,16 @@ pub(crate) fn default_profile() -> Profile {
 /// # Errors
 /// The build fails.
 pub(crate) fn build_fleet(profile: Profile) -> Result<PathBuf> {
-    let (selection, directory, minutes) = match profile {
-        // with the features of all crates, the dependencies of xtask are not built again
-        Profile::Debug => ("--bin=fleetd --bin=fleetctl", "debug", 8),
-        Profile::Release => (
-            "--release --package=fleetd --package=fleetctl",
-            "release",
-            25,
-        ),
+    let (mut build, directory) = match profile {
+        Profile::Debug => (integration::cargo_with_lints("build"), "debug"),
+        Profile::Release => {
+            let mut build = integration::cargo_command();
+            build.args(["build", "--release", "-p", "fleetd", "-p", "fleetctl"]);
+            (build, "release")
+        }
     };
-    println!(
-        "Building fleetd and fleetctl: up to {minutes} minutes the first time, seconds after that"
-    );
-    cargo(&format!("build {selection}"))?;
+    println!("Building fleetd and fleetctl: several minutes the first time, seconds after that");
+    run_in_workspace(build.args(["--bin=fleetd", "--bin=fleetctl"]))?;
     Ok(target_dir().join(directory))
 }
 
@@ -56,7 +53,7 @@ pub(crate) fn cargo(arguments: &str) -> Result<()> {
 /// # Errors
 /// cargo fails.
 pub(crate) fn cargo_with_env(arguments: &str, variables: &[(&str, &OsStr)]) -> Result<()> {
-    let mut command = integration::cargo_command(&[]);
+    let mut command = integration::cargo_command();
     command.args(arguments.split_ascii_whitespace());
     run_in_workspace(command.envs(variables.iter().copied()))
 }

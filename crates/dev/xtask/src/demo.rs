@@ -13,6 +13,7 @@ use integration::{Backing, Cluster, Fleet, Lab, wait_for};
 use self::orders::{Orders, request};
 use crate::build::{Profile, build_fleet};
 use crate::deps;
+use crate::steps::both;
 
 /// The default lab of `cargo xtask lab`, so that its commands work on the demo's machines.
 const LAB: &str = "lab";
@@ -37,14 +38,14 @@ pub(crate) struct Options {
 /// A step failed. The cluster is then removed.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let progress = Progress(Instant::now());
-    deps::ensure_lab()?;
-    deps::ensure(&[deps::SHOP])?;
+    deps::ensure_build()?;
     let profile = if options.release {
         Profile::Release
     } else {
         Profile::Debug
     };
-    let fleet = Fleet::from_folder(build_fleet(profile)?)?.with_docs();
+    let install = || deps::ensure(&[deps::LAB, deps::SHOP]);
+    let fleet = Fleet::from_folder(both(install, || build_fleet(profile))?)?.with_docs();
     remove_previous_demo(&progress)?;
 
     let cluster = show(&progress, Lab::create(LAB)?, &fleet)?;

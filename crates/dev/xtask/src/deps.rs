@@ -90,6 +90,7 @@ pub(crate) const SHORT_STORIES: Packages = &[
     "python3-whitenoise",
     "redis-server",
     "sudo",
+    "xz-utils",
 ];
 
 /// What the long stories add.
@@ -161,12 +162,25 @@ pub(crate) fn ensure(lists: &[Packages]) -> Result<()> {
     apt::install(&lists.concat())
 }
 
+/// Installs what the debug build needs: the packages of [`BUILD`], and clippy.
+///
+/// # Errors
+/// As [`ensure`], or rustup fails.
+pub(crate) fn ensure_build() -> Result<()> {
+    let clippy = Command::new("clippy-driver").arg("--version").output();
+    if !clippy.is_ok_and(|output| output.status.success()) {
+        run_in_workspace(Command::new("rustup").args(["component", "add", "clippy", "rustfmt"]))?;
+    }
+    ensure(&[BUILD])
+}
+
 /// Installs the missing packages of the build and the lab.
 ///
 /// # Errors
 /// As [`ensure`].
 pub(crate) fn ensure_lab() -> Result<()> {
-    ensure(&[BUILD, LAB])
+    ensure_build()?;
+    ensure(&[LAB])
 }
 
 /// Installs what the tests of the crates need: the packages of [`ensure_lab`], the linters of

@@ -110,7 +110,7 @@ fn mdbook() -> Result<PathBuf> {
             MDBOOK,
             "--root",
         ];
-        run_in_workspace(integration::cargo_command(&[]).args(install).arg(root))?;
+        run_in_workspace(integration::cargo_command().args(install).arg(root))?;
     }
     Ok(program)
 }

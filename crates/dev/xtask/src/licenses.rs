@@ -187,7 +187,7 @@ fn allowed_libraries() -> Result<Vec<Library>> {
 }
 
 fn read_cargo(arguments: &str, target_option: &str) -> Result<String> {
-    let mut cargo = integration::cargo_command(&[]);
+    let mut cargo = integration::cargo_command();
     cargo
         .args(arguments.split(' '))
         .args(["--locked", "--quiet", "--color=never"]);

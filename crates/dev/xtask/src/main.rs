@@ -7,7 +7,6 @@ mod chaos;
 mod demo;
 mod deps;
 mod docs;
-mod earlier_stories;
 mod lab;
 mod licenses;
 mod package;
@@ -22,7 +21,6 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use integration::Version;
 use nix::sys::stat::{Mode, umask};
 
 /// Developer commands of Flotilla
@@ -44,10 +42,8 @@ enum Command {
     /// Check format and lints; run the tests, the simulation, and the main stories
     #[command(visible_alias = "ci")]
     Test(test::Options),
-    /// Run all short stories: the tests on real machines that a change must pass
+    /// Run stories, the tests on real machines; by default the short ones
     Stories(stories::Options),
-    /// Run the unchanged stories and guides of earlier releases with the present programs
-    EarlierStories(earlier_stories::Options),
     /// Measure performance, each figure next to a reference from the same run
     Bench(bench::Options),
     /// Simulate clusters with faults; a seed repeats its run exactly
@@ -60,7 +56,7 @@ enum Command {
     Docs,
     /// Build packages for the usual distributions, into target/package
     Package(package::Options),
-    /// Build the earlier releases, for the tests of upgrades and of compatibility
+    /// Build the previous release, for the tests of upgrades and of compatibility
     PreviousRelease,
     /// Install the packages that the build and the tests of the crates need
     Deps,
@@ -83,17 +79,13 @@ fn run(command: Command) -> Result<()> {
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
         Command::Stories(options) => stories::run(&options),
-        Command::EarlierStories(options) => earlier_stories::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::Sim(options) => sim::run(&options),
         Command::Chaos(options) => chaos::run(&options),
         Command::Lab(options) => lab::run(options),
         Command::Docs => docs::build().map(drop),
         Command::Package(options) => package::run(&options),
-        Command::PreviousRelease => {
-            deps::ensure(&[deps::BUILD])?;
-            previous_release::build(&Version::RELEASED)
-        }
+        Command::PreviousRelease => deps::ensure_build().and_then(|()| previous_release::build()),
         Command::Deps => deps::ensure_tests(),
     }
 }

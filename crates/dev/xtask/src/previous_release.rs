@@ -1,4 +1,4 @@
-//! The programs of earlier releases, for the stories of upgrades and of compatibility.
+//! The programs of the previous release, for the stories of upgrades and of compatibility.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -9,15 +9,12 @@ use integration::{Fleet, Version};
 
 use crate::build::{run_in_workspace, target_dir};
 
-/// Builds fleetd and fleetctl of earlier releases, unless they exist already.
+/// Builds fleetd and fleetctl of the previous release, unless they exist already.
 ///
 /// # Errors
-/// The repository does not have a commit, or a build fails.
-pub(crate) fn build(versions: &[Version]) -> Result<()> {
-    versions.iter().copied().try_for_each(build_release)
-}
-
-fn build_release(version: Version) -> Result<()> {
+/// The repository does not have its commit, or the build fails.
+pub(crate) fn build() -> Result<()> {
+    let version = Version::PREVIOUS;
     let Version { number, commit } = version;
     let folder = version.folder();
     let (source, programs) = (folder.join("source"), folder.join("programs"));
@@ -28,7 +25,7 @@ fn build_release(version: Version) -> Result<()> {
     lock.lock()?;
     let built_from = folder.join("commit");
     if fs::read_to_string(&built_from).is_ok_and(|built| built == commit)
-        && Fleet::released(version).is_ok()
+        && Fleet::previous().is_ok()
     {
         return Ok(());
     }
@@ -39,13 +36,14 @@ fn build_release(version: Version) -> Result<()> {
     }
     unpack(commit, &source)?;
     let target = folder.join("target");
-    let mut build = integration::cargo_command(&[]);
+    let mut build = integration::cargo_command();
     // Use the dependencies that the tests have compiled already, which halves the time. They have the
     // features of all crates and of their tests, which cargo selects for any example.
     build
         .args(["build", "--workspace", "--example=serve"])
         .args(["--bin=fleetd", "--bin=fleetctl"])
         .current_dir(&source)
+        .env("CARGO_INCREMENTAL", "0")
         .env("CARGO_BUILD_BUILD_DIR", target_dir())
         .env("CARGO_TARGET_DIR", &target);
     let status = build.status().context("running cargo")?;
@@ -58,7 +56,7 @@ fn build_release(version: Version) -> Result<()> {
 }
 
 /// Writes the files of a commit into an existing directory.
-pub(crate) fn unpack(commit: &str, source: &Path) -> Result<()> {
+fn unpack(commit: &str, source: &Path) -> Result<()> {
     let mut archive = Command::new("git");
     let workspace = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
     archive.args(["-C", workspace, "archive", commit]);

@@ -1,6 +1,7 @@
 //! The documentation refers only to pages, sections, files and tests that exist, and its commands need
 //! what it says. No manifest hides a test.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -63,7 +64,7 @@ fn links_lead_to_existing_pages_and_sections() -> io::Result<()> {
             .split("](")
             .skip(1)
             .filter_map(|rest| rest.split_once(')'));
-        for (link, _) in links.filter(|(link, _)| !link.starts_with("http")) {
+        for (link, _) in links.filter(|(link, _)| !link.contains("://")) {
             let (file, section) = link.split_once('#').unwrap_or((link, ""));
             let target = match file {
                 "" => page.clone(),
@@ -155,5 +156,24 @@ fn fleetctl_builds_without_protoc() -> io::Result<()> {
     let crates = String::from_utf8_lossy(&tree.stdout);
     assert!(crates.contains("rustls v"), "{tree:?}");
     assert!(!crates.contains("prost"), "{crates}");
+    Ok(())
+}
+
+/// Otherwise the tests compile again what the demo has built. See the crate `test-features`.
+#[test]
+fn the_tests_add_no_feature() -> io::Result<()> {
+    let features = |edges| -> io::Result<BTreeSet<String>> {
+        let tree = Command::new(env!("CARGO"))
+            .args(["tree", "--locked", "--workspace", "--prefix=none"])
+            .args(["--format={p} {f}", "--edges", edges])
+            .current_dir(repository())
+            .output()?;
+        assert!(tree.status.success(), "{tree:?}");
+        let lines = String::from_utf8_lossy(&tree.stdout).replace(" (*)", "");
+        Ok(lines.lines().map(str::to_owned).collect())
+    };
+    let (programs, tests) = (features("normal,build")?, features("normal,build,dev")?);
+    let changed = Vec::from_iter(programs.difference(&tests));
+    assert!(changed.is_empty(), "tests add features to {changed:?}");
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! Draws a directory, variables and a command from the table of options. A case is one line of bash
 //! that uses `cases.sh`.
 
-use integration::Version;
 use model::requirements::{FleetOption, OPTIONS, PODMAN_VERSION, Property};
 use testkit::Rng;
 
@@ -37,8 +36,8 @@ const EDGES: [&str; 10] = [
     "", "0", "1", "%i", "+2", "On", "infinity", "1d", "1h 30min", "*",
 ];
 
-/// The case with this number, of the options that a release has.
-pub(super) fn draw(rng: &mut Rng, number: u64, release: Version) -> String {
+/// The case with this number.
+pub(super) fn draw(rng: &mut Rng, number: u64) -> String {
     let verb = rng.pick(&["apply", "apply", "check", "load", "submit"]);
     let (set, is_directory) = (format!("case{number}"), matches!(verb, "apply" | "check"));
     let name = format!("{}{number}", rng.pick(&NAMES));

@@ -1,4 +1,4 @@
-//! What an earlier release accepts among random [cases](super::cases) is accepted, and gives
+//! What the previous release accepts among random [cases](super::cases) is accepted, and gives
 //! systemd the same unit.
 
 use anyhow::{Result, ensure};
@@ -10,29 +10,10 @@ use super::results::Outcome;
 use super::script::Script;
 
 #[test]
-fn recorded_cases_of_1_3_give_the_same_units() -> Result<()> {
-    compare_with_recording(Version::V1_3)
-}
-
-#[test]
-fn recorded_cases_of_1_4_give_the_same_units() -> Result<()> {
-    compare_with_recording(Version::V1_4)
-}
-
-#[test]
-fn recorded_cases_of_1_5_give_the_same_units() -> Result<()> {
-    compare_with_recording(Version::V1_5)
-}
-
-#[test]
 fn recorded_cases_of_the_previous_release_give_the_same_units() -> Result<()> {
-    compare_with_recording(Version::PREVIOUS)
-}
-
-fn compare_with_recording(version: Version) -> Result<()> {
-    let path = recording::release_directory(version.number).join("generated.txt");
-    let (cases, verdicts) = recording::parse(&std::fs::read_to_string(path)?)?;
-    compare(version, &cases, &verdicts)
+    let recorded = std::fs::read_to_string(recording::path("generated"))?;
+    let (cases, verdicts) = recording::parse(&recorded)?;
+    compare(&cases, &verdicts)
 }
 
 fn script<'a>(cases: impl Iterator<Item = &'a String>) -> Result<Script> {
@@ -44,8 +25,8 @@ fn script<'a>(cases: impl Iterator<Item = &'a String>) -> Result<Script> {
     )
 }
 
-/// Plays the cases that a release has accepted.
-fn compare(version: Version, cases: &[String], verdicts: &[Outcome]) -> Result<()> {
+/// Plays the cases that the previous release has accepted.
+fn compare(cases: &[String], verdicts: &[Outcome]) -> Result<()> {
     let accepted = || {
         cases
             .iter()
@@ -62,7 +43,10 @@ fn compare(version: Version, cases: &[String], verdicts: &[Outcome]) -> Result<(
         .zip(&present)
         .filter(|((_, then), now)| !now.continues(then));
     let problems = String::from_iter(broken.map(|((case, then), now)| {
-        format!("{case}\n-- {}: {then}-- now: {now}\n", version.number)
+        format!(
+            "{case}\n-- {}: {then}-- now: {now}\n",
+            Version::PREVIOUS.number
+        )
     }));
     ensure!(problems.is_empty(), "{problems}");
     Ok(())
@@ -74,19 +58,17 @@ mod long {
     use super::super::cases;
     use super::*;
 
-    const PREVIOUS: Version = Version::PREVIOUS;
-
     /// With `UPDATE=1`, records the verdicts.
     #[test]
     fn new_cases_give_the_units_of_the_previous_release() -> Result<()> {
         let mut rng = Rng::new(env_number("CASES_SEED").unwrap_or(2));
         let numbers = 0..env_number("CASES").unwrap_or(500);
-        let cases = Vec::from_iter(numbers.map(|number| cases::draw(&mut rng, number, PREVIOUS)));
+        let cases = Vec::from_iter(numbers.map(|number| cases::draw(&mut rng, number)));
         let script = script(cases.iter())?;
-        let verdicts = play_all("generated-old", Fleet::released(PREVIOUS)?, &[&script])?.remove(0);
+        let verdicts = play_all("generated-old", Fleet::previous()?, &[&script])?.remove(0);
         if std::env::var_os("UPDATE").is_some() {
-            recording::write(PREVIOUS, &script, &verdicts)?;
+            recording::write(&script, &verdicts)?;
         }
-        compare(PREVIOUS, &cases, &verdicts)
+        compare(&cases, &verdicts)
     }
 }

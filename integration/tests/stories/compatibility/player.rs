@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
-use super::EXAMPLES;
-use super::recording::release_directory;
 use super::results::Outcome;
-use super::script::{Action, Script, Step};
+use super::script::{self, Action, Script, Step};
 use crate::support::stderr_of;
 
 /// What scripts call the machines, in the order of their IDs. That order decides placements and
 /// sorts lists.
 const MACHINES: [&str; 2] = ["FIRST", "SECOND"];
+
+const EXAMPLES: &str = "examples.tar.gz";
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -28,7 +28,7 @@ pub(crate) fn play_all(name: &str, fleet: Fleet, scripts: &[&Script]) -> Result<
 }
 
 pub(crate) fn boot(lab: Lab, fleet: Fleet) -> Result<Cluster> {
-    // under load, the default of some releases would lose a machine
+    // no script is about the loss of a machine
     let fleet = fleet.conf("agent_ttl=30s");
     let count = MACHINES.len();
     Cluster::boot(lab, count, Backing::EmbeddedStore, &fleet)
@@ -75,7 +75,8 @@ impl Player<'_> {
                 self.machines[0].write_file(format!("{}/{path}", self.directory), text)?;
             }
             Action::Examples => {
-                let archive = std::fs::read(release_directory(text).join(EXAMPLES))?;
+                let archive =
+                    std::fs::read(script::directory().join(format!("examples/{text}.tar.gz")))?;
                 self.machines[0].write_file(format!("{}/{EXAMPLES}", self.directory), archive)?;
                 let outcome = self.run(self.machines[0], &format!("tar -xf {EXAMPLES}"))?;
                 ensure!(outcome.code == Some(0), "{outcome}");

@@ -1,4 +1,4 @@
-//! What a released version has answered to a script: the files in `integration/compatibility/releases`.
+//! What the previous release has answered to a script: the files in `integration/compatibility/recordings`.
 //!
 //! Each result is the line `$ COMMAND`, the lines of its output after `|`, and `exit CODE`.
 
@@ -6,7 +6,6 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration::Version;
 
 use super::results::Outcome;
 use super::script::{Script, directory};
@@ -14,18 +13,14 @@ use super::script::{Script, directory};
 /// Follows the last line of an output if that has no line end.
 const UNFINISHED: &str = "no line end";
 
-/// The directory with the recordings and the examples of a release.
-pub(super) fn release_directory(number: &str) -> PathBuf {
-    directory().join("releases").join(number)
-}
-
-fn path(version: Version, script: &Script) -> PathBuf {
-    release_directory(version.number).join(format!("{}.txt", script.name))
+/// The recording of the script with this name.
+pub(super) fn path(name: &str) -> PathBuf {
+    directory().join(format!("recordings/{name}.txt"))
 }
 
 /// Reads the outcome of each compared step.
-pub(super) fn read(version: Version, script: &Script) -> Result<Vec<Outcome>> {
-    let path = path(version, script);
+pub(super) fn read(script: &Script) -> Result<Vec<Outcome>> {
+    let path = path(&script.name);
     let read = || {
         let (commands, outcomes) = parse(&std::fs::read_to_string(&path)?)?;
         let expected = script.compared_steps().map(|step| &step.text);
@@ -35,7 +30,7 @@ pub(super) fn read(version: Version, script: &Script) -> Result<Vec<Outcome>> {
     read().with_context(|| format!("{}: record it, as the README says", path.display()))
 }
 
-pub(super) fn write(version: Version, script: &Script, outcomes: &[Outcome]) -> Result<()> {
+pub(super) fn write(script: &Script, outcomes: &[Outcome]) -> Result<()> {
     let mut text = String::new();
     for (step, outcome) in script.compared_steps().zip(outcomes) {
         writeln!(text, "$ {}", step.text)?;
@@ -48,7 +43,7 @@ pub(super) fn write(version: Version, script: &Script, outcomes: &[Outcome]) -> 
         let code = outcome.code.context("a signal has ended the command")?;
         writeln!(text, "exit {code}")?;
     }
-    Ok(std::fs::write(path(version, script), text)?)
+    Ok(std::fs::write(path(&script.name), text)?)
 }
 
 /// Returns the commands of a recording, and their outcomes.

@@ -14,8 +14,6 @@ pub(crate) fn directory() -> PathBuf {
 
 pub(crate) struct Script {
     pub(crate) name: String,
-    /// The first release that has its commands, as an index of [`Version::RELEASED`].
-    since: usize,
     pub(crate) steps: Vec<Step>,
 }
 
@@ -25,8 +23,8 @@ pub(crate) struct Step {
     pub(crate) action: Action,
     /// The command, the content of the file, or the number of the release.
     pub(crate) text: String,
-    /// The released versions that have given another result.
-    differences: Vec<String>,
+    /// Whether the previous release has given another result.
+    differs: bool,
 }
 
 pub(crate) enum Action {
@@ -58,10 +56,6 @@ impl Step {
             _ => present.continues(earlier),
         }
     }
-
-    fn differs_from(&self, version: &str) -> bool {
-        self.differences.iter().any(|it| it == version)
-    }
 }
 
 impl Script {
@@ -87,23 +81,14 @@ impl Script {
         Ok(scripts)
     }
 
-    /// Whether a release has the commands of this script.
-    pub(crate) fn is_for(&self, version: Version) -> bool {
-        Version::RELEASED[self.since..].contains(&version)
-    }
-
-    /// Describes each result that differs from that of a release without a `differs` line, and each
-    /// such line without a difference.
-    pub(crate) fn problems(
-        &self,
-        present: &[Outcome],
-        earlier: &[Outcome],
-        release: &str,
-    ) -> Vec<String> {
+    /// Describes each result that differs from that of the previous release without a `differs` line,
+    /// and each such line without a difference.
+    pub(crate) fn problems(&self, present: &[Outcome], earlier: &[Outcome]) -> Vec<String> {
+        let release = Version::PREVIOUS.number;
         let results = self.compared_steps().zip(present).zip(earlier);
         let problems = results.filter_map(|((step, present), earlier)| {
             let (place, command) = (&step.place, &step.text);
-            match (step.accepts(present, earlier), step.differs_from(release)) {
+            match (step.accepts(present, earlier), step.differs) {
                 (false, false) => Some(format!(
                     "{place}: {command}\n{}-- {release}: {earlier}-- now: {present}",
                     present.lost_values(earlier)
@@ -123,7 +108,6 @@ impl Script {
     pub(crate) fn parse(name: &str, text: &str) -> Result<Script> {
         let mut script = Script {
             name: name.to_owned(),
-            since: 0,
             steps: Vec::new(),
         };
         for (number, line) in (1..).zip(text.lines()) {
@@ -151,15 +135,14 @@ impl Script {
                 return Ok(());
             }
             (
-                "differs",
+                "differs:",
                 Some(Step {
                     action: Action::Compare(_),
-                    differences,
+                    differs,
                     ..
                 }),
-            ) => {
-                let (versions, _) = rest.split_once(": ").context("no reason")?;
-                differences.extend(versions.split(' ').map(str::to_owned));
+            ) if !rest.is_empty() => {
+                *differs = true;
                 return Ok(());
             }
             ("file", _) => (Action::Write(rest.to_owned()), ""),
@@ -169,18 +152,13 @@ impl Script {
             ("examples", _) => (Action::Examples, rest),
             ("$", _) => (Action::Compare(Comparison::Same), rest),
             ("+", _) => (Action::Compare(Comparison::MoreLines), rest),
-            ("since", _) => {
-                let found = Version::RELEASED.iter().position(|it| it.number == rest);
-                self.since = found.context("no such release")?;
-                return Ok(());
-            }
             _ => bail!("unexpected line"),
         };
         self.steps.push(Step {
             place: place.to_owned(),
             action,
             text: text.to_owned(),
-            differences: Vec::new(),
+            differs: false,
         });
         Ok(())
     }

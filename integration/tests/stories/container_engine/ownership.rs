@@ -1,7 +1,7 @@
 //! The protections of a unit reach the containers that it has created, whatever its commands look like.
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Fleet, Lab, Machine, Version, wait_for};
+use integration::{Backing, Cluster, Fleet, Lab, Machine, wait_for};
 
 use super::import_image;
 use crate::eventually::{TIMEOUT, wait_for_text};
@@ -193,64 +193,58 @@ fn a_container_that_podman_has_half_removed_frees_its_name() -> Result<()> {
 
 #[test]
 fn an_upgrade_adopts_the_containers_that_run() -> Result<()> {
-    with_docker(
-        "adoption",
-        1,
-        &Fleet::released(Version::V1_6)?,
-        |cluster, machine| {
-            let units = [
-                (
-                    "attached",
-                    "ExecStart=docker run --rm --name attached box sleep 999".to_owned(),
+    with_docker("adoption", 1, &Fleet::previous()?, |cluster, machine| {
+        let units = [
+            (
+                "attached",
+                "ExecStart=docker run --rm --name attached box sleep 999".to_owned(),
+            ),
+            (
+                "detached",
+                format!(
+                    "{STAYS_ACTIVE}\nExecStart=docker run -d --rm --name detached box sleep 999"
                 ),
-                (
-                    "detached",
-                    format!(
-                        "{STAYS_ACTIVE}\nExecStart=docker run -d --rm --name detached box sleep 999"
-                    ),
-                ),
-                (
-                    "nameless",
-                    format!("{STAYS_ACTIVE}\nExecStart=docker run -d --rm box sleep 999"),
-                ),
-            ];
-            for (name, service) in &units {
-                write(cluster, name, service, "")?;
-                cluster.fleetctl(&format!("start {name}.service"))?;
-            }
-            wait_for_id(machine, "attached", |id| !id.is_empty())?;
-            let named =
-                "ExecStart=docker run --rm --name named -e DB=db.fleet.internal box sleep 999";
-            write(cluster, "named", named, "")?;
-            cluster.fleetctl("start named.service")?;
-            let first = wait_for_id(machine, "named", |id| !id.is_empty())?;
-            let job = "Type=oneshot\nExecStart=docker run --rm --name first -v /out:/out box sh -c 'until [ -e /out/go ]; do sleep 0.2; done'\nExecStart=/bin/touch /out/second";
-            write(cluster, "job", job, "")?;
-            cluster.fleetctl("start --no-block job.service")?;
-            wait_for_id(machine, "first", |id| !id.is_empty())?;
-            let all = || machine.read(["docker", "ps", "--quiet"]);
-            let before = all()?;
-            cluster.replace_fleet("m1", Fleet::built()?)?;
-            for name in ["detached", "nameless"] {
-                let verdict = format!("/run/fleet/launched/.fleet-health/{name}.service");
-                wait_for_text(&["\"ready\""], || machine.read(["cat", &verdict]))?;
-            }
-            ensure!(all()? == before, "a container was restarted");
-            // a job that runs during the upgrade keeps its commands until it has ended
-            machine.write_file("/out/go", "")?;
-            let files = [
-                "ls",
-                "/out/second",
-                "/etc/systemd/system/job.service.d/00-fleet-containers.conf",
-            ];
-            wait_for("the job's second command", TIMEOUT, || machine.read(files))?;
-            // the drop-in for the cluster's names repeats the command, and needs the mark too
-            machine.read(["systemctl", "restart", "named.service"])?;
-            wait_for_id(machine, "named", |id| !id.is_empty() && id != first)?;
-            cluster.fleetctl("stop attached detached named")?;
-            let left = all()?;
-            ensure!(left.lines().count() == 1, "{left}");
-            Ok(())
-        },
-    )
+            ),
+            (
+                "nameless",
+                format!("{STAYS_ACTIVE}\nExecStart=docker run -d --rm box sleep 999"),
+            ),
+        ];
+        for (name, service) in &units {
+            write(cluster, name, service, "")?;
+            cluster.fleetctl(&format!("start {name}.service"))?;
+        }
+        wait_for_id(machine, "attached", |id| !id.is_empty())?;
+        let named = "ExecStart=docker run --rm --name named -e DB=db.fleet.internal box sleep 999";
+        write(cluster, "named", named, "")?;
+        cluster.fleetctl("start named.service")?;
+        let first = wait_for_id(machine, "named", |id| !id.is_empty())?;
+        let job = "Type=oneshot\nExecStart=docker run --rm --name first -v /out:/out box sh -c 'until [ -e /out/go ]; do sleep 0.2; done'\nExecStart=/bin/touch /out/second";
+        write(cluster, "job", job, "")?;
+        cluster.fleetctl("start --no-block job.service")?;
+        wait_for_id(machine, "first", |id| !id.is_empty())?;
+        let all = || machine.read(["docker", "ps", "--quiet"]);
+        let before = all()?;
+        cluster.replace_fleet("m1", Fleet::built()?)?;
+        for name in ["detached", "nameless"] {
+            let verdict = format!("/run/fleet/launched/.fleet-health/{name}.service");
+            wait_for_text(&["\"ready\""], || machine.read(["cat", &verdict]))?;
+        }
+        ensure!(all()? == before, "a container was restarted");
+        // a job that runs during the upgrade keeps its commands until it has ended
+        machine.write_file("/out/go", "")?;
+        let files = [
+            "ls",
+            "/out/second",
+            "/etc/systemd/system/job.service.d/00-fleet-containers.conf",
+        ];
+        wait_for("the job's second command", TIMEOUT, || machine.read(files))?;
+        // the drop-in for the cluster's names repeats the command, and needs the mark too
+        machine.read(["systemctl", "restart", "named.service"])?;
+        wait_for_id(machine, "named", |id| !id.is_empty() && id != first)?;
+        cluster.fleetctl("stop attached detached named")?;
+        let left = all()?;
+        ensure!(left.lines().count() == 1, "{left}");
+        Ok(())
+    })
 }

@@ -1,7 +1,7 @@
 //! A database keeps its data through a new major version, a new release, and a change of its kind.
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Fleet, Lab, Version};
+use integration::{Backing, Cluster, Lab};
 
 use super::{Application, ensure_contains};
 use crate::eventually::{wait_for_output, wait_for_text};
@@ -138,11 +138,16 @@ fn a_machine_without_the_version_gets_no_database() -> Result<()> {
 
 /// Deploys a directory that 1.6.0 has written, and then converts it again.
 fn change_over<'a>(cluster: &'a Cluster, option: &str) -> Result<Application<'a>> {
-    Fleet::released(Version::V1_6)?;
-    let earlier = Version::V1_6.folder().join("programs");
-    cluster.machine("m1")?.copy_tool(&earlier, "/root/1.6")?;
-    let line = format!("/root/1.6/fleetctl convert . {option}");
-    let shop = Application::convert(cluster, "shop", &line)?;
+    let name = format!("convert{}.tar.gz", option.trim_start_matches("--postgres"));
+    let archive = std::fs::read(format!("tests/stories/databases/1.6.0/{name}"))?;
+    cluster
+        .machine("m1")?
+        .write_file("/root/units/shop.tar.gz", archive)?;
+    shell(cluster, "m1", "cd /root/units; tar -xf shop.tar.gz")?;
+    let shop = Application {
+        cluster,
+        name: "shop",
+    };
     shop.apply_and_fill()?;
     Application::convert(cluster, "shop", &format!("fleetctl convert . {option}"))?;
     let programs = format!("/root/units/{}", shop.file("bin"));

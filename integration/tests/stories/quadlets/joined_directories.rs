@@ -2,7 +2,7 @@
 //! same path.
 
 use anyhow::{Context, Result, ensure};
-use integration::{Backing, Cluster, Fleet, ImageRegistry, Lab, Version};
+use integration::{Backing, Cluster, ImageRegistry, Lab};
 
 use super::push;
 use crate::support::{fleet, shell};
@@ -10,15 +10,14 @@ use crate::support::{fleet, shell};
 const NOTES: &str = "[Container]\nImage=10.99.0.1:5000/notes:1\nNetwork=none\nStopTimeout=0\n\
                      Volume=./settings:/settings:ro\nVolume=./data:/data\n[X-Fleet]\nUpdateSettleSec=0\n";
 
-fn run(name: &str, first: &Fleet, story: fn(&Cluster) -> Result<()>) -> Result<()> {
+/// Joins the directories. They keep their files.
+const JOIN: &str = "mkdir -p /var/opt; rm -rf /var/opt/fleet; find /opt -mindepth 1 -maxdepth 1 -exec mv -t /var/opt {} +
+    rmdir /opt; ln -s var/opt /opt";
+
+fn run(name: &str, story: fn(&Cluster) -> Result<()>) -> Result<()> {
     let lab = Lab::unique(name)?.with_podman()?;
     let registry = ImageRegistry::start(&lab, false)?;
-    let cluster = Cluster::boot(lab, 1, Backing::EmbeddedStore, first)?;
-    shell(
-        &cluster,
-        "m1",
-        "mkdir -p /var/opt; rm -rf /opt; ln -s var/opt /opt",
-    )?;
+    let cluster = Cluster::boot(lab, 1, Backing::EmbeddedStore, &fleet()?)?;
     push(&cluster, &registry, "notes:1", "exec sleep 9999")?;
     cluster.write_unit("notes/notes.container", NOTES)?;
     story(&cluster).with_context(|| cluster.logs())
@@ -46,7 +45,8 @@ fn ensure_seen(cluster: &Cluster, directory: &str, expected: &str) -> Result<()>
 
 #[test]
 fn data_outlasts_the_shipped_files() -> Result<()> {
-    run("ostree", &fleet()?, |cluster| {
+    run("ostree", |cluster| {
+        shell(cluster, "m1", &format!("mkdir -p /opt; {JOIN}"))?;
         (1..=3).try_for_each(|version| deploy(cluster, version))?;
         cluster.fleetctl("destroy notes")?;
         ensure_seen(cluster, "data", "v1 v2 v3")
@@ -56,10 +56,18 @@ fn data_outlasts_the_shipped_files() -> Result<()> {
 mod long {
     use super::*;
 
+    /// Before 1.6.0, the data of each version ended up among its shipped files.
     #[test]
     fn an_upgrade_takes_the_data_out_of_the_shipped_files() -> Result<()> {
-        run("ostree-old", &Fleet::released(Version::V1_5)?, |cluster| {
-            (1..=2).try_for_each(|version| deploy(cluster, version))?;
+        run("ostree-old", |cluster| {
+            deploy(cluster, 1)?;
+            let set_aside =
+                "cd /root; mv /var/opt/fleet/notes/data v1; readlink -f /opt/fleet/notes >tree";
+            shell(cluster, "m1", set_aside)?;
+            deploy(cluster, 2)?;
+            let misplace =
+                "cd /root; mv v1 $(cat tree)/data; mv /var/opt/fleet/notes/data /opt/fleet/notes/";
+            shell(cluster, "m1", &format!("{misplace}; {JOIN}"))?;
             let machine = cluster.machine("m1")?;
             let process = machine.main_pid("notes.service")?;
             cluster.replace_fleet("m1", fleet()?)?;

@@ -74,7 +74,7 @@ const PATRONI: Group = Group {
 };
 
 /// The examples that have no port to close.
-const WITHOUT_PRIVATE_PORT: [&str; 3] = ["https", "notify", "shop-address.conf"];
+const WITHOUT_PRIVATE_PORT: [&str; 1] = ["shop-address.conf"];
 
 impl Group {
     fn run(&self, name: &str) -> Result<()> {

@@ -30,7 +30,7 @@ macro_rules! stories {
     };
     (@tests $story:ident, $machines:literal, shared) => {
         #[test]
-        fn on_the_embedded_store() -> anyhow::Result<()> {
+        fn on_a_shared_cluster() -> anyhow::Result<()> {
             crate::support::shared_cluster::run_story(stringify!($story), $machines, story)
         }
         mod long {
@@ -60,7 +60,7 @@ macro_rules! stories {
 pub(crate) use stories;
 
 /// Declares a test for each of these functions of the enclosing module. In a module `long`, it lists
-/// the stories of a file that only `cargo xtask test --all` runs.
+/// the stories of a file that continuous integration does not run.
 macro_rules! tests {
     ($($story:ident),+ $(,)?) => {$(
         #[test]

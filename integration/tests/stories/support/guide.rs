@@ -131,9 +131,6 @@ fn follow_with(lab: &Lab, terminal: &Machine, servers: usize, page: &str) -> Res
             }
         }
     }
-    differences
-        .iter()
-        .for_each(|difference| super::report_now(page, difference));
     ensure!(
         differences.is_empty(),
         "{page}:\n{}",

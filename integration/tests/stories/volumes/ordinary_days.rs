@@ -1,7 +1,7 @@
 //! While nothing has died, a replicated volume costs no write and no restart.
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, Machine, Version, wait_for};
+use integration::{Backing, Cluster, Machine, wait_for};
 
 use super::{FOLLOW, REPLICATE, ensure_complete, start_ledger, wait_for_start};
 use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text};
@@ -89,27 +89,22 @@ stories! {
 }
 
 fn a_slow_upgrade_stops_nothing() -> Result<()> {
-    run(
-        "slow-1-5",
-        Version::V1_5,
-        Backing::EmbeddedStore,
-        |cluster, _| {
-            start_application(cluster)?;
-            let fenced = format!("{SLEEP}[X-Fleet]\nFence=yes\nMachineOf=orders.service\n");
-            cluster.start("fenced.service", &fenced)?;
-            let before = running_units(cluster)?;
-            for name in ["m2", "m1", "m3"] {
-                let machine = cluster.machine(name)?;
-                machine.write_file(
-                    "/etc/systemd/system/fleet.service.d/slow.conf",
-                    "[Service]\nExecStartPre=/bin/sleep 20\n",
-                )?;
-                install(cluster, machine, &present()?)?;
-                ensure_continues(cluster, &before)?;
-            }
-            Ok(())
-        },
-    )
+    run("slow-upgrade", Backing::EmbeddedStore, |cluster| {
+        start_application(cluster)?;
+        let fenced = format!("{SLEEP}[X-Fleet]\nFence=yes\nMachineOf=orders.service\n");
+        cluster.start("fenced.service", &fenced)?;
+        let before = running_units(cluster)?;
+        for name in ["m2", "m1", "m3"] {
+            let machine = cluster.machine(name)?;
+            machine.write_file(
+                "/etc/systemd/system/fleet.service.d/slow.conf",
+                "[Service]\nExecStartPre=/bin/sleep 20\n",
+            )?;
+            install(cluster, machine, &present()?)?;
+            ensure_continues(cluster, &before)?;
+        }
+        Ok(())
+    })
 }
 
 /// The lease service has the port, so a client such as Patroni would not try another machine.

@@ -1,21 +1,30 @@
-//! The parts of `cargo xtask test --all`. Each installs and builds what it needs.
+//! The parts of `cargo xtask test --all` and `--nightly`. Each installs and builds what it needs.
 
+use std::fmt;
 use std::process::Command;
-use std::{fmt, iter};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::ValueEnum;
-use integration::Version;
 
 use super::crates::{self, Inputs, Skips};
-use super::{SEEDS, check_format, programs, run_demo_and_chaos, simulate};
+use super::{check_sources, programs, run_short_checks, simulate};
 use crate::build::{cargo, run_in_workspace};
-use crate::steps::all_passed;
-use crate::stories::{self, Story};
-use crate::{chaos, deps, earlier_stories, licenses, package, previous_release};
+use crate::steps::{all_passed, step};
+use crate::stories::{self, Stories, Suite};
+use crate::{chaos, deps, package};
 
 /// Duration of each run of random faults.
 const CHAOS_MINUTES: u64 = 5;
+
+/// One sequence of power cuts and other faults among commands.
+const SHORT_VOLUME_CHAOS: chaos::Options = chaos::Options {
+    minutes: 0,
+    volumes: true,
+    seed: Some(3),
+    etcd: false,
+    everyday: None,
+    source: crate::program_source::ProgramSource::BUILT,
+};
 
 /// The clusters that the optimized simulation plays.
 const OPTIMIZED_SEEDS: u32 = 1_000;
@@ -44,66 +53,41 @@ const SYSTEMD_STORIES: [&str; 11] = [
 pub(super) enum Part {
     /// The format, clippy, the licenses of dependencies, the programs of add-ons, and the workflows
     Lints,
-    /// The tests of the crates, with new random inputs
+    /// The tests of the crates, the simulation, the demo, known faults and ordinary events
     Crates,
-    /// The demo, and a minute of known faults
-    Demo,
-    /// The short stories, as in continuous integration
+    /// The short and the long stories
     Stories,
-    /// Long stories: volumes, backups and databases
-    Data,
-    /// Long stories: the network, names and the front
-    Network,
-    /// Long stories: containers
-    Containers,
-    /// Long stories: the commands of the manual
-    Manual,
-    /// Long stories: imitations of other systems, and the files for Vagrant, Ansible and cloud-init
-    Provisioning,
-    /// Long stories: earlier releases, beside this one
-    Upgrades,
-    /// Long stories: the variants with an external etcd
-    Etcd,
-    /// Long stories of all other subjects
-    OtherStories,
-    /// Stories with a kernel of their own
+    /// Nightly: the tests of the crates, with new random inputs
+    NewInputs,
+    /// Nightly: stories on etcd, on other platforms, with other programs and with further seeds
+    Variants,
+    /// Nightly: stories with a kernel of their own
     VirtualMachines,
-    /// Stories with the systemd of Debian 11, 13 and testing
+    /// Nightly: stories with the systemd of Debian 11, 13 and testing
     SystemdVersions,
-    /// The stories of earlier releases, with the present programs
-    EarlierStories,
-    /// 1,000 simulated clusters
+    /// Nightly: 1,000 simulated clusters
     Simulation,
-    /// Random faults, on both stores
+    /// Nightly: random faults, on both stores
     Chaos,
-    /// Random faults and commands, with volumes
+    /// Nightly: random faults and commands, with volumes
     VolumeChaos,
-    /// Half an hour of ordinary events, on a cluster and on a plain server
+    /// Nightly: half an hour of ordinary events, on a cluster and on a plain server
     Everyday,
-    /// The packages, installed on four Debian releases
+    /// Nightly: the packages, installed on four Debian releases
     Packages,
-    /// fleetctl, compiled for macOS
+    /// Nightly: fleetctl, compiled for macOS
     Macos,
-    /// The packages for arm64, with unoptimized programs that an emulator starts
+    /// Nightly: the packages for arm64, with unoptimized programs that an emulator starts
     Arm64,
 }
 
 impl Part {
-    /// The part that runs a story on the host's system. Every story has one.
-    fn of(story: &Story) -> Part {
-        match story.subject() {
-            _ if !story.is_long() => Part::Stories,
-            _ if story.is_in("virtual_machine") => Part::VirtualMachines,
-            "compatibility" => Part::Upgrades,
-            _ if story.is_about_upgrade() => Part::Upgrades,
-            _ if story.is_in("on_etcd") => Part::Etcd,
-            "volumes" | "volume_backups" | "databases" | "postgres_ha" | "total_loss" => Part::Data,
-            "network" | "rented" | "addresses" | "names" | "front" => Part::Network,
-            "projects" | "quadlets" | "twin" => Part::Containers,
-            "guides" | "recipes" | "openapi" => Part::Manual,
-            "provisioning" | "setup_over_ssh" => Part::Provisioning,
-            _ => Part::OtherStories,
-        }
+    /// The parts of `--all`. The others are those of `--nightly`.
+    pub(super) const ALL: [Part; 3] = [Part::Lints, Part::Crates, Part::Stories];
+
+    pub(super) fn nightly() -> Vec<Part> {
+        let parts = Part::value_variants().iter().copied();
+        parts.filter(|part| !Part::ALL.contains(part)).collect()
     }
 
     /// Runs the part in this process.
@@ -111,53 +95,43 @@ impl Part {
         deps::ensure_tests()?;
         match self {
             Part::Lints => all_passed([
-                check_format(),
-                licenses::check(),
-                super::addons::check(),
+                check_sources(),
                 check_workflows(),
                 programs::build()?.without_warnings().map(drop),
             ]),
-            Part::Crates => crates::run(programs::build()?.programs, Inputs::New, Skips::Forbidden),
-            Part::Demo => {
-                deps::ensure(&[deps::SHOP])?;
-                programs::build()?;
-                run_demo_and_chaos()
+            Part::Crates => {
+                stories::prepare(Suite::Main)?;
+                all_passed([
+                    run_short_checks(programs::build()?.programs),
+                    step("chaos with volumes", || {
+                        chaos::run_built(&SHORT_VOLUME_CHAOS)
+                    }),
+                ])
             }
-            Part::Stories
-            | Part::Data
-            | Part::Network
-            | Part::Containers
-            | Part::Manual
-            | Part::Provisioning
-            | Part::Upgrades
-            | Part::Etcd
-            | Part::OtherStories
-            | Part::VirtualMachines => {
-                let stories = self.prepare_stories()?.into_iter();
-                let (alone, together): (Vec<_>, Vec<_>) = stories.partition(Story::needs_idle_host);
-                let runs = iter::once(&together[..]).chain(alone.chunks(1));
-                let runs = runs.filter(|stories| !stories.is_empty());
-                all_passed(runs.map(|stories| stories::run_on(None, stories)))
+            Part::Stories | Part::Variants | Part::VirtualMachines => {
+                let stories = Stories::build()?.only(|story| match story.suite() {
+                    Suite::Nightly if story.is_in("virtual_machine") => {
+                        self == Part::VirtualMachines
+                    }
+                    Suite::Nightly => self == Part::Variants,
+                    _ => self == Part::Stories,
+                });
+                stories.prepare()?;
+                stories.run_on(None)
+            }
+            Part::NewInputs => {
+                crates::run(programs::build()?.programs, Inputs::New, Skips::Forbidden)
             }
             Part::SystemdVersions => {
-                let mut selected = stories::select(&stories::list()?, &SYSTEMD_STORIES)?;
-                selected.retain(|story| !story.is_in("on_etcd"));
-                stories::prepare_short()?;
-                all_passed(DEBIAN_RELEASES.map(|release| stories::run_on(Some(release), &selected)))
-            }
-            Part::EarlierStories => {
-                deps::ensure(&[deps::LONG_STORIES, deps::VIRTUAL_MACHINE])?;
-                previous_release::build(&Version::RELEASED)?;
-                earlier_stories::run(&earlier_stories::Options::default())
+                let stories = Stories::build()?.matching(&SYSTEMD_STORIES)?;
+                let stories = stories.only(|story| !story.is_in("on_etcd"));
+                stories.prepare()?;
+                all_passed(DEBIAN_RELEASES.map(|release| stories.run_on(Some(release))))
             }
             Part::Simulation => {
-                programs::build()?;
                 // without optimization, all seeds would take two hours of processor time
                 cargo("build --quiet --release --package sim")?;
-                all_passed([
-                    simulate("debug", SEEDS),
-                    simulate("release", OPTIMIZED_SEEDS),
-                ])
+                simulate("release", OPTIMIZED_SEEDS)
             }
             Part::Chaos => all_passed([false, true].map(|etcd| self.run_chaos(etcd))),
             Part::VolumeChaos => self.run_chaos(false),
@@ -171,25 +145,6 @@ impl Part {
         }
     }
 
-    /// Installs and builds what the part's stories use, and returns them.
-    fn prepare_stories(self) -> Result<Vec<Story>> {
-        let mut selected = stories::list()?;
-        selected.retain(|story| Part::of(story) == self);
-        ensure!(!selected.is_empty(), "the part {self} has no stories");
-        stories::prepare_short()?;
-        if self != Part::Stories {
-            deps::ensure(&[deps::LONG_STORIES])?;
-        }
-        match self {
-            Part::Data | Part::Manual => drop(integration::backup_programs()?),
-            Part::Provisioning => deps::ensure(&[deps::VAGRANT])?,
-            Part::Upgrades => previous_release::build(&Version::RELEASED)?,
-            Part::VirtualMachines => deps::ensure(&[deps::VIRTUAL_MACHINE])?,
-            _ => {}
-        }
-        Ok(selected)
-    }
-
     fn run_chaos(self, etcd: bool) -> Result<()> {
         programs::build()?;
         chaos::run_built(&chaos::Options {
@@ -197,8 +152,7 @@ impl Part {
             seed: None,
             etcd,
             volumes: self == Part::VolumeChaos,
-            everyday: None,
-            source: crate::program_source::ProgramSource::BUILT,
+            ..super::SHORT_CHAOS
         })
     }
 }

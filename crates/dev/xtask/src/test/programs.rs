@@ -1,22 +1,20 @@
 //! Builds the test programs, and checks the lints in the same pass.
-//!
-//! `cargo clippy` would compile every crate and every dependency once more. Here clippy's driver
-//! takes the place of the compiler for the crates of the workspace.
 
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use integration::cargo_with_lints;
 use serde::Deserialize;
 
 use crate::build::{run_in_workspace, target_dir, workspace};
 
 /// A program with the tests of a crate.
-pub(super) struct TestProgram {
-    pub(super) path: PathBuf,
+pub(crate) struct TestProgram {
+    pub(crate) path: PathBuf,
     /// The directory of the crate, in which the tests run.
-    pub(super) directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// The root of its source code, relative to the workspace.
     pub(super) name: String,
 }
@@ -73,16 +71,6 @@ pub(crate) fn cargo_test() -> Command {
     cargo_with_lints("test")
 }
 
-/// A cargo command that compiles with clippy's driver. It selects the whole workspace: for single
-/// packages, cargo would build the dependencies again, with fewer features.
-fn cargo_with_lints(verb: &str) -> Command {
-    let mut command = integration::cargo_command(&[]);
-    command.args([verb, "--workspace"]);
-    command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-    command.current_dir(workspace());
-    command
-}
-
 /// Builds all targets.
 ///
 /// # Errors
@@ -96,24 +84,14 @@ pub(super) fn build() -> Result<Build> {
     Ok(build)
 }
 
-/// Builds the stories, and the programs that they run on machines.
-pub(crate) fn build_for_stories() -> Result<()> {
+/// Builds the stories and the programs that they run on machines, and returns the program of the stories.
+pub(crate) fn build_for_stories() -> Result<TestProgram> {
     let mut cargo = cargo_with_lints("build");
     cargo.args(["--bin=fleetd", "--bin=fleetctl"]);
-    run_build(cargo.args(["--test=machines", "--test=conformance", "--test=pid1"])).map(drop)
-}
-
-/// Builds the stories of another workspace, and returns their program.
-pub(crate) fn build_stories_of(source: &Path, target: &Path) -> Result<PathBuf> {
-    let mut cargo = integration::cargo_command(&[]);
-    cargo.args([
-        "test",
-        "--no-run",
-        "--package=integration",
-        "--test=machines",
-    ]);
-    let mut build = run_build(cargo.current_dir(source).env("CARGO_TARGET_DIR", target))?;
-    Ok(build.programs.pop().context("cargo built no stories")?.path)
+    let build = run_build(cargo.args(["--test=machines", "--test=conformance", "--test=pid1"]))?;
+    let mut programs = build.programs.into_iter();
+    let stories = programs.find(|program| program.name.starts_with("integration/"));
+    stories.context("cargo built no stories")
 }
 
 /// Waits until the build is written to the disk. If tests ran during that, their stores would stall

@@ -19,11 +19,10 @@ const HASH_SOURCE: &str = r#"git ls-files -z --cached --others --exclude-standar
     xargs -0 sh -c 'stat --format="%a %N" -- "$@"; sha256sum -- "$@"; true' sh 2>/dev/null | sha256sum"#;
 
 /// Variables with which a part would test less, test other programs, or rewrite what it expects.
-const OVERRIDES: [&str; 6] = [
+const OVERRIDES: [&str; 5] = [
     "COMPOSE_TWINS",
     "FLOTILLA_PROFILE",
     "FLOTILLA_RELEASE",
-    "RELEASE",
     "SCRIPT",
     "UPDATE",
 ];
@@ -50,13 +49,13 @@ struct Progress {
     runs: BTreeMap<String, Run>,
 }
 
-/// Runs these parts, or all if none is named, and prints the table.
+/// Runs these parts, and prints the table.
 ///
 /// # Errors
 /// One of the parts has not passed with the present source code.
 pub(super) fn run(named: &[Part], resume: bool) -> Result<()> {
     let mut parts = Part::value_variants().to_vec();
-    parts.retain(|part| named.is_empty() || named.contains(part));
+    parts.retain(|part| named.contains(part));
     let directory = target_dir().join("test-all");
     fs::create_dir_all(&directory).with_context(|| format!("making {}", directory.display()))?;
     fs::write(directory.join("lock"), "")?;
@@ -88,7 +87,7 @@ pub(super) fn run(named: &[Part], resume: bool) -> Result<()> {
     let source = hash_source()?;
     println!(
         "\n{}\nThe output of each part is in {}",
-        progress.table(&source),
+        progress.table(&parts, &source),
         directory.display()
     );
     parts.retain(|&part| !progress.has_passed(part, &source));
@@ -193,9 +192,9 @@ impl Progress {
             .with_context(|| format!("writing {}", self.file.display()))
     }
 
-    fn table(&self, source: &str) -> String {
+    fn table(&self, parts: &[Part], source: &str) -> String {
         let mut table = format!("{:<18}{:>7}  RESULT\n", "PART", "MIN:SEC");
-        for part in Part::value_variants() {
+        for part in parts {
             let run = self.runs.get(&part.to_string());
             let result = run.map_or("not run", |run| run.describe(source));
             let ended = run.filter(|run| run.outcome != Outcome::Interrupted);
@@ -232,11 +231,11 @@ mod tests {
         let open = || Progress::open(directory.path().join("results.json"));
         open().run(Part::Lints, "new", || bail!("a warning"))?;
         open().run(Part::Crates, "new", || Ok(()))?;
-        open().run(Part::Demo, "old", || Ok(()))?;
-        let killed = std::panic::catch_unwind(|| open().run(Part::Stories, "new", || panic!()));
+        open().run(Part::Stories, "old", || Ok(()))?;
+        let killed = std::panic::catch_unwind(|| open().run(Part::NewInputs, "new", || panic!()));
         assert!(killed.is_err());
 
-        let table = open().table("new");
+        let table = open().table(Part::value_variants(), "new");
         let rows = table.lines().skip(1).take(5);
         let results = Vec::from_iter(rows.filter_map(|row| row.rsplit("  ").next()));
         let outdated = "outdated: the source code has changed";
@@ -254,7 +253,7 @@ mod tests {
         }
         assert_eq!(
             repeated,
-            [Part::Lints, Part::Demo, Part::Stories, Part::Data]
+            [Part::Lints, Part::Stories, Part::NewInputs, Part::Variants]
         );
         Ok(())
     }

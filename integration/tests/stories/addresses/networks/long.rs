@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::{Cluster, Fleet, Machine, Version};
+use integration::{Cluster, Fleet, Machine};
 
 use super::{
     SERVICE, ensure_ipv6_route_lasts, ensure_m2_is_intact, run, set_option, shell, start_on_m2,
-    wait_for_addresses, wait_until_own_address_leads,
+    wait_until_own_address_leads,
 };
 use crate::eventually::wait_for_text;
 use crate::support::{ensure_undisturbed, running_units, stderr_of};
@@ -129,10 +129,9 @@ fn with_network_manager() -> Result<()> {
     })
 }
 
-/// Release 1.1.0 has made the unit's address the primary one, and has published it as the machine's.
 #[test]
-fn upgrade_with_needrestart_repairs_addresses_and_disturbs_no_unit() -> Result<()> {
-    let previous = Fleet::released(Version::V1_1)?.conf("agent_ttl=30s");
+fn an_upgrade_with_needrestart_disturbs_no_unit() -> Result<()> {
+    let previous = Fleet::previous()?.conf("agent_ttl=30s");
     run("address-upgrade", previous, |cluster| {
         let m2 = start_on_m2(cluster, &["10.99.200.50/16", "fd99::50/64"])?;
         unpack(m2, "needrestart")?;
@@ -143,8 +142,7 @@ fn upgrade_with_needrestart_repairs_addresses_and_disturbs_no_unit() -> Result<(
              until ip address show host0 | grep -q 10.99.200.50; do sleep 0.1; done
              ip address add 10.99.0.12/16 dev host0; ip route add default via 10.99.0.1",
         )?;
-        wait_for_addresses(m2, &["10.99.200.50/16", "10.99.0.12/16"])?;
-        wait_for_text(&["10.99.200.50"], || cluster.fleetctl("list-machines"))?;
+        wait_until_own_address_leads(m2)?;
         let before = running_units(cluster)?;
 
         let present = patient_fleet()?.conf("public_ip=").conf("metadata=name=m2");

@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
-use integration::{Fleet, Version};
+use integration::Fleet;
 
 use super::evidence::{note, save_machines};
 use super::interrupt::Interrupt;
@@ -131,17 +131,11 @@ pub(super) fn run(
     } else {
         Day::listed(options.events.clone())?
     };
-    day.has_patroni = options.machines == 3 && !options.no_patroni && source.release.is_none();
+    day.has_patroni = options.machines == 3 && !options.no_patroni && !source.previous;
     deps::ensure(&[deps::BUILD, deps::LAB, deps::EVERYDAY, deps::PATRONI])?;
     source.build()?;
-    if source.is_source_code() && day.begins_with_upgrade {
-        previous_release::build(&[Version::PREVIOUS])?;
-    }
-    let programs = match source.release {
-        Some(version) => Programs::released(version)?,
-        None => Programs::present(source.fleet()?),
-    };
-    compare(day, programs, options.machines.into())
+    day.begins_with_upgrade &= !source.previous;
+    compare(day, source.fleet()?, options.machines.into())
 }
 
 /// Plays a few quick events with the programs that are built already. Needs [`deps::EVERYDAY`].
@@ -155,23 +149,21 @@ pub(crate) fn run_short() -> Result<()> {
         has_patroni: false,
         ..Day::listed(events)?
     };
-    compare(day, Programs::present(Fleet::built()?), 3)
+    compare(day, Fleet::built()?, 3)
 }
 
 /// Plays a random seed for long enough to include every kind, with the programs that are built already.
 pub(crate) fn run_long() -> Result<()> {
     deps::ensure(&[deps::EVERYDAY, deps::PATRONI])?;
-    previous_release::build(&[Version::PREVIOUS])?;
     let seed = super::random_seed()?;
     println!("An ordinary day with seed {seed}");
     let day = Day::seeded(seed, Duration::from_secs(30 * 60));
-    compare(day, Programs::present(Fleet::built()?), 3)
+    compare(day, Fleet::built()?, 3)
 }
 
-fn compare(day: Day, mut programs: Programs, machines: usize) -> Result<()> {
-    if !day.begins_with_upgrade {
-        programs.previous = None;
-    }
+fn compare(day: Day, fleet: Fleet, machines: usize) -> Result<()> {
+    let previous = || previous_release::build().and_then(|()| Fleet::previous());
+    let programs = Programs::new(day.begins_with_upgrade.then(previous).transpose()?, fleet);
     note(&format!(
         "Booting a plain server and a cluster of {machines}"
     ));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
-use integration::{Fleet, Machine, Version};
+use integration::{Fleet, Machine};
 
 use crate::chaos::evidence::note;
 
@@ -20,29 +20,16 @@ const OUTDATE_UNITS: &str = r#"
 
 pub(super) struct Programs {
     /// The release that the cluster begins with, if it begins with an upgrade.
-    pub(super) previous: Option<Fleet>,
+    previous: Option<Fleet>,
     last: Fleet,
     /// The names of the machines that have got `last` in place of `previous`.
     upgraded: Mutex<BTreeSet<String>>,
 }
 
 impl Programs {
-    /// Programs that follow the latest release.
-    pub(super) fn present(fleet: Fleet) -> Programs {
-        Programs::new(Some(Version::PREVIOUS), fleet)
-    }
-
-    pub(super) fn released(version: Version) -> Result<Programs> {
-        let earlier = Version::RELEASED
-            .into_iter()
-            .take_while(|it| *it != version);
-        Ok(Programs::new(earlier.last(), Fleet::released(version)?))
-    }
-
-    /// Leaves out a previous release that is not built.
-    fn new(previous: Option<Version>, last: Fleet) -> Programs {
+    pub(super) fn new(previous: Option<Fleet>, last: Fleet) -> Programs {
         Programs {
-            previous: previous.and_then(|version| Fleet::released(version).ok()),
+            previous,
             last,
             upgraded: Mutex::default(),
         }

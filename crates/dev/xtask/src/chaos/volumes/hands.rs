@@ -2,13 +2,20 @@
 
 use anyhow::Result;
 use integration::Machine;
-use model::own_service::{self, FENCE, LEASE};
 use nix::sys::signal::Signal::{self, SIGHUP, SIGKILL, SIGSTOP, SIGTERM};
 use testkit::Rng;
 
 use super::{note, output_of};
 
 const FLEETD: &str = "fleet.service";
+const LEASE: &str = "fleet:lease.service";
+const FENCE: &str = "fleet:fence.service";
+
+/// fleetd and the services beside it, without the helpers of single units.
+const SERVICES: &str = "fleet.service fleet:* fleet-address@* fleet-names* fleet-resolve*";
+
+/// No machine has more services than this.
+pub(super) const OTHERS: usize = 17;
 
 /// A line of `fleet.conf` with which fleetd does not start.
 const TYPO: &str = "agent_ttl=ten";
@@ -29,20 +36,20 @@ pub(super) enum Hand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Service {
     Named(&'static str),
-    /// One of the other rows of [`own_service::ALL`] that the machine has, counted in a circle.
+    /// One of the other [`SERVICES`] that the machine has, counted in a circle.
     Other(usize),
 }
 
 /// The services on which the promises for volumes rest.
-const MAIN: [&str; 3] = [FLEETD, LEASE.name, FENCE.name];
+const MAIN: [&str; 3] = [FLEETD, LEASE, FENCE];
 
 impl Hand {
     pub(super) fn draw(rng: &mut Rng) -> Hand {
         let service = match rng.below(11) {
             0..=3 => Service::Named(FLEETD),
-            4..=5 => Service::Named(LEASE.name),
-            6..=8 => Service::Named(FENCE.name),
-            _ => Service::Other(rng.below(own_service::ALL.len())),
+            4..=5 => Service::Named(LEASE),
+            6..=8 => Service::Named(FENCE),
+            _ => Service::Other(rng.below(OTHERS)),
         };
         let signal = rng.pick(&[SIGHUP, SIGTERM, SIGKILL, SIGSTOP, SIGSTOP, SIGSTOP]);
         match rng.below(10) {
@@ -151,13 +158,10 @@ impl Repair {
     }
 }
 
-/// fleetd and the units of [`own_service::ALL`] that are active, with the instances of templates.
+/// The [`SERVICES`] that are active.
 fn active_units(machine: &Machine) -> Result<Vec<String>> {
-    let rows = own_service::ALL
-        .iter()
-        .map(|it| it.name.replace("@.", "@*."));
     let list = "systemctl list-units --state=active --plain --no-legend --full".split(' ');
-    let table = machine.read(list.chain([FLEETD]).map(str::to_owned).chain(rows))?;
+    let table = machine.read(list.chain(SERVICES.split(' ')))?;
     let names = table.lines().filter_map(|it| it.split_whitespace().next());
     Ok(names.map(str::to_owned).collect())
 }

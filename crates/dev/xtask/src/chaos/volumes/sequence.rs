@@ -222,7 +222,7 @@ mod tests {
                 }));
             }
             // a stop and four signals for each service; four signals by name; the typo
-            assert_eq!(hands.len(), 5 * (3 + model::own_service::ALL.len()) + 4 + 1);
+            assert_eq!(hands.len(), 5 * (3 + super::super::hands::OTHERS) + 4 + 1);
         }
     }
 }

@@ -119,6 +119,10 @@ fn a_deb_replaces_an_installation_from_source_and_is_upgraded_and_purged() -> Re
     unit.ensure_undisturbed()?;
 
     let fleetd = m1.main_pid("fleet.service")?;
+    crate::upgrades::refusals::beside_an_old_machine(m1, || {
+        ensure_refused(m1, &second, "the machine at 10.99.0.99 has release 1.6.0")
+    })?;
+    ensure!(m1.main_pid("fleet.service")? == fleetd);
     manager(m1, &format!("apt-get install --yes ./{second}"))?;
     ensure!(
         m1.main_pid("fleet.service")? != fleetd,

@@ -1,7 +1,7 @@
 //! Clusters in which the previous release and this one run side by side, as during an upgrade of one
 //! machine after the other, and back.
 
-mod refusals;
+pub(crate) mod refusals;
 mod saved_clusters;
 
 use std::time::Duration;

@@ -136,13 +136,6 @@ fn an_upgrade_with_needrestart_disturbs_no_unit() -> Result<()> {
         let m2 = start_on_m2(cluster, &["10.99.200.50/16", "fd99::50/64"])?;
         unpack(m2, "needrestart")?;
         set_option(cluster, m2, "ip_nonlocal_bind=1")?;
-        shell(
-            m2,
-            "ip -4 address flush dev host0
-             until ip address show host0 | grep -q 10.99.200.50; do sleep 0.1; done
-             ip address add 10.99.0.12/16 dev host0; ip route add default via 10.99.0.1",
-        )?;
-        wait_until_own_address_leads(m2)?;
         let before = running_units(cluster)?;
 
         let present = patient_fleet()?.conf("public_ip=").conf("metadata=name=m2");

@@ -224,7 +224,17 @@ impl UnitFiles {
         if used.is_empty() {
             os::file::remove_all(&directory).or_file_error("remove directory", &directory)?;
         }
-        Ok(())
+        self.remove_from_credstore(name)
+    }
+
+    /// Cleans up `/run/credstore`, where an earlier fleetd kept its copies. A directory there
+    /// prevents the start of units with `ImportCredential=`.
+    fn remove_from_credstore(&self, name: &UnitName) -> Result<(), FileError> {
+        let Some(runtime_directory) = self.directories.credentials.ancestors().nth(2) else {
+            return Ok(());
+        };
+        let directory = runtime_directory.join("credstore").join(name.as_str());
+        os::file::remove_all(&directory).or_file_error("remove directory", &directory)
     }
 
     fn credential_directory(&self, name: &UnitName) -> PathBuf {

@@ -11,6 +11,7 @@ use clap::Args;
 use integration::ONLY_HOST_SYSTEM;
 
 pub(crate) use self::suite::{Story, Suite};
+use crate::build::target_dir;
 use crate::steps::{both, step};
 use crate::test::programs::{self, TestProgram};
 use crate::{deps, previous_release};
@@ -121,10 +122,13 @@ impl Stories {
         if is_main && release.is_none() && std::env::var_os("FLOTILLA_RELEASE").is_none() {
             variables.push((ONLY_HOST_SYSTEM, "1"));
         }
+        let home = target_dir()
+            .join("stories")
+            .join(release.unwrap_or_default());
         programs::flush()?;
         step(
             &format!("stories on {}", release.unwrap_or("real machines")),
-            || queue::run(&self.program, &self.list, &variables),
+            || queue::run(&self.program, &self.list, &variables, &home),
         )
     }
 }

@@ -3,8 +3,8 @@
 //! `target/stories/times.txt` gets the time of each story, and a directory beside it the output and the
 //! journals of one that has failed.
 
-use std::cmp::Reverse;
 use std::fs::{self, File};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -15,7 +15,6 @@ use integration::evidence;
 
 use super::Story;
 use super::load::{INTERVAL, Load, Sample};
-use crate::build::target_dir;
 use crate::steps::processors;
 use crate::test::programs::TestProgram;
 
@@ -46,7 +45,7 @@ struct Running<'a> {
     directory: PathBuf,
 }
 
-/// Runs the stories with these further environment variables.
+/// Runs the stories with these further environment variables, and keeps their files in `home`.
 ///
 /// # Errors
 /// A story failed; the message names its directory.
@@ -54,10 +53,11 @@ pub(super) fn run(
     program: &TestProgram,
     stories: &[Story],
     variables: &[(&str, &str)],
+    home: &Path,
 ) -> Result<()> {
-    let home = target_dir().join("stories");
-    fs::create_dir_all(&home)?;
-    let mut times = File::create(home.join("times.txt"))?;
+    fs::create_dir_all(home)?;
+    let times_file = home.join("times.txt");
+    let mut times = File::create(&times_file)?;
     writeln!(times, "SECONDS     CPU  STORY")?;
     let mut jobs = jobs(stories).into_iter().peekable();
     let (mut running, mut load) = (Vec::<Running>::new(), Load::default());
@@ -67,7 +67,7 @@ pub(super) fn run(
         let has_room = load.has_room() && running.len() < MAX_PER_PROCESSOR * processors();
         let may_start = |job: &Job| running.is_empty() || (has_room && !job.needs_idle_host());
         if let Some(job) = jobs.next_if(may_start) {
-            running.push(job.start(program, variables, &home)?);
+            running.push(job.start(program, variables, home)?);
             load = Load::default();
         }
         std::thread::sleep(INTERVAL);
@@ -87,7 +87,7 @@ pub(super) fn run(
             }
         }
     }
-    println!("The time of each story is in {}/times.txt", home.display());
+    println!("The time of each story is in {}", times_file.display());
     println!("stories: {passed} passed, {} failed", failed.len());
     ensure!(
         failed.is_empty(),
@@ -97,7 +97,8 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Long stories come first, so that short ones fill the end. Those for an idle host come last.
+/// Long stories come first, so that short ones fill the end. Those for an idle host come last. A fixed
+/// hash mixes the subjects: similar stories would all need the processors at the same moment.
 fn jobs(stories: &[Story]) -> Vec<Job<'_>> {
     let (shared, own): (Vec<_>, Vec<_>) = stories.iter().partition(|story| story.is_in(SHARED));
     let mut jobs = Vec::from_iter(own.into_iter().map(|story| Job {
@@ -107,9 +108,13 @@ fn jobs(stories: &[Story]) -> Vec<Job<'_>> {
     if !shared.is_empty() {
         let name = SHARED.to_owned();
         let stories = shared;
-        jobs.insert(0, Job { name, stories });
+        jobs.push(Job { name, stories });
     }
-    jobs.sort_by_key(|job| (job.needs_idle_host(), Reverse(job.stories[0].is_in("long"))));
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    jobs.sort_by_key(|job| {
+        let is_short = !job.stories[0].is_in("long") && job.name != SHARED;
+        (job.needs_idle_host(), is_short, hasher.hash_one(&job.name))
+    });
     jobs
 }
 

@@ -227,8 +227,9 @@ impl UnitFiles {
         self.remove_from_credstore(name)
     }
 
-    /// Cleans up `/run/credstore`, where an earlier fleetd kept its copies. A directory there
-    /// prevents the start of units with `ImportCredential=`.
+    /// Cleans up `/run/credstore`, where release 1.0.0 has put its copies on a machine that has not
+    /// rebooted since. A directory there holds secrets, and prevents the start of units with
+    /// `ImportCredential=`.
     fn remove_from_credstore(&self, name: &UnitName) -> Result<(), FileError> {
         let Some(runtime_directory) = self.directories.credentials.ancestors().nth(2) else {
             return Ok(());

@@ -39,6 +39,8 @@ impl Hook for FenceHook {
     }
 
     fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        // a machine that has not rebooted since release 1.0.0 has the drop-in beside the token
+        files.remove_drop_in(unit, DropIn::Runtime(DROP_IN_NAME))?;
         files.remove_token(unit)?;
         remove_empty_directory(&files.drop_in_path(unit, TOKEN).with_file_name(""))?;
         files.remove_drop_in(unit, DROP_IN).map(drop)

@@ -1,7 +1,7 @@
 //! Refuses a fleetd that is older than the previous release, by the `Server` header of its responses.
 //!
 //! Such a server could ignore a part of a request. So a client sends no change through API v2 before
-//! it has seen a response. API v1 is that of fleet 1.0, and works with every server.
+//! it has seen a response. Even the denial that a joining machine gets has the header.
 
 use std::fmt::Display;
 
@@ -14,14 +14,15 @@ use model::TooOld;
 pub(crate) const PROBES: [&str; 2] = ["/fleet/v1/discovery", "/fleet/v2/lost-machines"];
 
 /// These requests work with any release, because they show which machines must be upgraded.
-const LISTS_OF_MACHINES: [&str; 2] = ["/fleet/v2/machines", "/fleet/v2/cluster"];
-
-/// A machine that joins has no certificate, and would get no answer to a probe.
-const JOIN: &str = "/fleet/v2/cluster/join";
+const LISTS_OF_MACHINES: [&str; 3] = [
+    "/fleet/v1/machines",
+    "/fleet/v2/machines",
+    "/fleet/v2/cluster",
+];
 
 /// Whether a request must wait until the server's release is known.
 pub(crate) fn needs_known_release(method: &Method, path: &str) -> bool {
-    method != Method::GET && is_v2(path) && path != JOIN
+    method != Method::GET && is_v2(path)
 }
 
 /// Checks the response to a request for `path`. Returns whether it shows that the server is recent
@@ -42,8 +43,7 @@ pub(crate) fn check<B>(
     let has_v2 = is_v2(path) && response.status().is_success();
     let may_be_fleet = (version.starts_with("0.") || version.starts_with("1.0.")) && !has_v2;
     let route = path.split('?').next().unwrap_or_default();
-    let is_checked = is_v2(route) || PROBES.contains(&route);
-    if may_be_fleet || !is_checked || LISTS_OF_MACHINES.contains(&route) {
+    if may_be_fleet || LISTS_OF_MACHINES.contains(&route) {
         return Ok(false);
     }
     Err(refusal)
@@ -65,7 +65,9 @@ mod tests {
     }
 
     #[test]
-    fn an_old_server_is_refused_in_api_v2() {
+    fn an_old_server_is_refused() {
+        assert_eq!(verdict("fleetd/1.6.0", "/fleet/v1/units/a", 200), None);
+        assert_eq!(verdict("fleetd/1.6.0", PROBES[0], 401), None);
         assert_eq!(verdict("fleetd/1.6.0", "/fleet/v2/units", 200), None);
         assert_eq!(verdict("fleetd/1.3.0", PROBES[0], 200), None);
         assert_eq!(verdict("fleetd/1.0.0", PROBES[1], 200), None);
@@ -79,7 +81,7 @@ mod tests {
         for path in [
             "/fleet/v2/machines",
             "/fleet/v2/cluster?diagnose=now",
-            "/fleet/v1/state",
+            "/fleet/v1/machines?limit=1000",
         ] {
             assert_eq!(verdict("fleetd/1.6.0", path, 200), Some(false), "{path}");
         }
@@ -97,6 +99,6 @@ mod tests {
         assert!(needs_known_release(&Method::PUT, "/fleet/v2/units"));
         assert!(!needs_known_release(&Method::GET, "/fleet/v2/units"));
         assert!(!needs_known_release(&Method::PUT, "/fleet/v1/units/a"));
-        assert!(!needs_known_release(&Method::POST, JOIN));
+        assert!(needs_known_release(&Method::POST, "/fleet/v2/cluster/join"));
     }
 }

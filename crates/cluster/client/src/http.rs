@@ -60,13 +60,14 @@ impl Http {
 
     /// Keeps a change from reaching a server whose release is too old.
     async fn check_release_before(&self, request: &Message) -> Result<(), HttpError> {
-        if !old_servers::needs_known_release(&request.method, &request.path) {
+        let probes = old_servers::probes(&request.method, &request.path);
+        if probes.is_empty() {
             return Ok(());
         }
-        for path in old_servers::PROBES {
+        for (method, path) in probes {
             if !self.knows_release.load(Ordering::Relaxed) {
                 let probe = Message {
-                    method: Method::GET,
+                    method,
                     path: path.to_owned(),
                     body: None,
                     extra_time: Duration::ZERO,

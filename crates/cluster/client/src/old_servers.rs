@@ -1,7 +1,7 @@
 //! Refuses a fleetd that is older than the previous release, by the `Server` header of its responses.
 //!
-//! Such a server could ignore a part of a request. So a client sends no change through API v2 before
-//! it has seen a response. Even the denial that a joining machine gets has the header.
+//! Such a server could ignore a part of a request. So a client sends no change before it has seen a
+//! response.
 
 use std::fmt::Display;
 
@@ -11,7 +11,7 @@ use model::TooOld;
 
 /// The requests that show the server's release. The first needs no store, so that it delays no repair
 /// of a cluster. The second is needed only for version 1.0.
-pub(crate) const PROBES: [&str; 2] = ["/fleet/v1/discovery", "/fleet/v2/lost-machines"];
+const PROBES: [&str; 2] = ["/fleet/v1/discovery", "/fleet/v2/lost-machines"];
 
 /// These requests work with any release, because they show which machines must be upgraded.
 const LISTS_OF_MACHINES: [&str; 3] = [
@@ -20,9 +20,17 @@ const LISTS_OF_MACHINES: [&str; 3] = [
     "/fleet/v2/cluster",
 ];
 
-/// Whether a request must wait until the server's release is known.
-pub(crate) fn needs_known_release(method: &Method, path: &str) -> bool {
-    method != Method::GET && is_v2(path)
+/// The only request of a machine without a certificate whose response has the header.
+const JOIN: &str = "/fleet/v2/cluster/join";
+
+/// The requests that must show the server's release before this one is sent. They have no body, and
+/// change nothing.
+pub(crate) fn probes(method: &Method, path: &str) -> Vec<(Method, &'static str)> {
+    match (method, path) {
+        (&Method::GET, _) => Vec::new(),
+        (_, JOIN) => vec![(Method::POST, JOIN)],
+        _ => PROBES.map(|path| (Method::GET, path)).to_vec(),
+    }
 }
 
 /// Checks the response to a request for `path`. Returns whether it shows that the server is recent
@@ -67,7 +75,7 @@ mod tests {
     #[test]
     fn an_old_server_is_refused() {
         assert_eq!(verdict("fleetd/1.6.0", "/fleet/v1/units/a", 200), None);
-        assert_eq!(verdict("fleetd/1.6.0", PROBES[0], 401), None);
+        assert_eq!(verdict("fleetd/1.6.0", JOIN, 400), None);
         assert_eq!(verdict("fleetd/1.6.0", "/fleet/v2/units", 200), None);
         assert_eq!(verdict("fleetd/1.3.0", PROBES[0], 200), None);
         assert_eq!(verdict("fleetd/1.0.0", PROBES[1], 200), None);
@@ -96,9 +104,9 @@ mod tests {
 
     #[test]
     fn changes_wait_for_the_release_of_the_server() {
-        assert!(needs_known_release(&Method::PUT, "/fleet/v2/units"));
-        assert!(!needs_known_release(&Method::GET, "/fleet/v2/units"));
-        assert!(!needs_known_release(&Method::PUT, "/fleet/v1/units/a"));
-        assert!(needs_known_release(&Method::POST, "/fleet/v2/cluster/join"));
+        assert_eq!(probes(&Method::GET, "/fleet/v2/units"), []);
+        assert_eq!(probes(&Method::PUT, "/fleet/v2/units").len(), 2);
+        assert_eq!(probes(&Method::DELETE, "/fleet/v1/units/a").len(), 2);
+        assert_eq!(probes(&Method::POST, JOIN), [(Method::POST, JOIN)]);
     }
 }

@@ -41,6 +41,7 @@ fn an_older_machine_and_an_older_client_are_refused() -> Result<()> {
         })?;
 
         // the refused machine joins by itself
+        cluster.wait_for_members(1)?;
         start_test_unit(cluster, "later.service")?;
         ensure_undisturbed(cluster, &before)?;
 

@@ -55,8 +55,8 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
     lab.machines().iter().try_for_each(Machine::enable_apt)?;
     let laptop = prepare_laptop(&lab)?;
     let [m1, m2, m3] = [lab.machine("m1")?, lab.machine("m2")?, lab.machine("m3")?];
-    build_package(m1, "1.4.0", "deb")?;
-    build_package(m1, "1.4.1", "deb")?;
+    build_package(m1, "2.0.0", "deb")?;
+    build_package(m1, "2.0.1", "deb")?;
     std::fs::write(laptop.home().join("web.service"), SLEEP)?;
     let expect = |line: &str, code: i32, text: &str| expect_on(&laptop, line, code, text);
 
@@ -70,7 +70,7 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
     )?;
     expect(create, 1, "m1: finding its package failed")?;
     let shared = m1.shared_storage();
-    expect(&format!("ln -s {}/*1.4.0*.deb .", shared.display()), 0, "")?;
+    expect(&format!("ln -s {}/*2.0.0*.deb .", shared.display()), 0, "")?;
     m2.write_file("/etc/fleet/fleet.conf", "cluster_port=0\n")?;
     expect(create, 1, "m2: ")?;
     m2.write_file("/etc/fleet/fleet.conf", "")?;
@@ -109,7 +109,7 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
     let before = processes()?;
 
     let upgrade = format!(
-        "fleetctl cluster upgrade --package {}/*1.4.1*.deb",
+        "fleetctl cluster upgrade --package {}/*2.0.1*.deb",
         shared.display()
     );
     let obstacle = "/etc/systemd/system/fleet.service.d/fail.conf";
@@ -125,7 +125,7 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
     m2.read(["sh", "-c", &format!("rm {obstacle}; systemctl daemon-reload; systemctl reset-failed; systemctl restart fleet")])?;
     ensure!(
         expect(&upgrade, 0, "")?
-            .matches("runs Flotilla 1.4.1")
+            .matches("runs Flotilla 2.0.1")
             .count()
             == 3
     );

@@ -55,13 +55,16 @@ fn damage(cluster: &Cluster, machine: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives the snapshots of these replicas the notes of 1.6.0. The time of a note is part of it.
+/// Gives the snapshots of these replicas the notes of 1.6.0, and restarts fleetd as an upgrade does.
+/// The time of a note is part of it.
 fn forget_comparisons(cluster: &Cluster, machines: &[&str]) -> Result<()> {
     const SCRIPT: &str = r#"for note in /var/lib/fleet-volumes/*/snapshots/*.ok; do
         sed 's/,"fidelity":"Exact"//' $note >$note.new; touch -r $note $note.new; mv $note.new $note
-    done"#;
+    done
+    systemctl restart fleet"#;
     let mut machines = machines.iter();
-    machines.try_for_each(|machine| shell(cluster, machine, SCRIPT).map(drop))
+    machines.try_for_each(|machine| shell(cluster, machine, SCRIPT).map(drop))?;
+    cluster.wait_for_members(3)
 }
 
 /// Waits until these replicas have the checksum, and know that they are exact.

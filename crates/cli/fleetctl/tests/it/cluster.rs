@@ -423,6 +423,10 @@ impl MemberState {
         let path = request.uri().path().to_owned();
         let body = request.into_body().collect().await.unwrap().to_bytes();
         let response = match (path.as_str(), client) {
+            // fleetctl asks for the server's release
+            ("/fleet/v2/cluster/join", None) if body.is_empty() => {
+                return Ok(error(400, "the request has no body"));
+            }
             ("/fleet/v2/cluster/join", None) => {
                 let refusal = *self.refusal.lock().unwrap();
                 if let Some(message) = refusal {

@@ -165,7 +165,7 @@ fn the_tests_add_no_feature() -> io::Result<()> {
     let features = |edges| -> io::Result<BTreeSet<String>> {
         let tree = Command::new(env!("CARGO"))
             .args(["tree", "--locked", "--workspace", "--prefix=none"])
-            .args(["--format={p} {f}", "--edges", edges])
+            .args(["--format={p}|{f}", "--edges", edges])
             .current_dir(repository())
             .output()?;
         assert!(tree.status.success(), "{tree:?}");
@@ -173,7 +173,11 @@ fn the_tests_add_no_feature() -> io::Result<()> {
         Ok(lines.lines().map(str::to_owned).collect())
     };
     let (programs, tests) = (features("normal,build")?, features("normal,build,dev")?);
-    let changed = Vec::from_iter(programs.difference(&tests));
+    let is_shared = |line: &&String| {
+        let package = line.split('|').next();
+        programs.iter().any(|it| it.split('|').next() == package)
+    };
+    let changed = Vec::from_iter(tests.difference(&programs).filter(is_shared));
     assert!(changed.is_empty(), "tests add features to {changed:?}");
     Ok(())
 }
